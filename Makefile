@@ -117,13 +117,11 @@ test-computing:
 	MAKEFLAGS= nice $(MAKE) vet unit-plain $(if $(SHORT),,arm64) lint provider-check licences
 	@$(if $(SHORT),$(call NOT_DONE,make race and make arm64. The first is part of make test-data and both are part of make test-all))
 
-CORE = . ./internal/cluster/api ./internal/cluster ./internal/core/ft ./internal/cluster/registry ./internal/core/replay ./internal/cluster/vmspec ./internal/core/world/... $(filter ./internal/cluster/node/%,$(PACKAGES))
-CHANGED = $(filter $(PACKAGES),$(addprefix ./,$(patsubst %/,%,$(dir $(shell git diff --name-only HEAD; git ls-files --others --exclude-standard)))))
-quick: build ## a first verdict: vet, the tests of the core and of packages with uncommitted changes, and one real failover
+quick: build ## a first verdict: vet, one real failover, and the tests of what has changed since BASE and of its importers
 	$(GOFMT)
 	$(GO) vet ./...
-	$(GO) test $(sort $(CORE) $(CHANGED))
 	$(BIN) demo --before 1s --after 1s $(DEMO)
+	$(GO) run ./test/quick -base '$(BASE)'
 
 check: vet lint ## what "make vet" does, and golangci-lint on what is new
 
@@ -132,6 +130,7 @@ NATIVE = ./internal/host/codemem ./internal/host/confine ./internal/host/heir ./
 GOFMT = @wrong=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$wrong" || { echo "run gofmt on:" $$wrong; exit 1; }
 vet: ## formatting, vet, a host without a translator, known vulnerabilities
 	$(GOFMT)
+	@$(SHARES) >/dev/null
 	$(GO) vet ./... && $(GO) vet -tags e2e,testhooks ./test/e2e/... ./cmd/tandem
 	GOARCH=riscv64 $(GO) build -gcflags='all=-N -l -dwarf=false' ./internal/machine/... $(NATIVE)
 	@if curl -fsSo /dev/null --max-time 10 $(VULNDB)/index/db.json 2>/dev/null; then $(MAKE) audit; \

@@ -151,7 +151,7 @@ func TestLayers(t *testing.T) {
 
 // pure says whether a package must depend on nothing but its arguments.
 func pure(name string) bool {
-	roots := []string{"internal/machine", "internal/core", "internal/base/unpack", "test/sim"}
+	roots := []string{"internal/machine", "internal/core", "internal/base/unpack", "internal/cluster/tiebreak", "test/sim"}
 	is := name == "internal/cluster" || slices.ContainsFunc(roots, func(root string) bool { return within(name, root) })
 	return is && !strings.HasSuffix(name, "test")
 }
@@ -192,7 +192,7 @@ func TestPurity(t *testing.T) {
 // The packages that judge get the time as an argument, and neither wait nor touch the world.
 func TestJudgingIsPure(t *testing.T) {
 	pkgs := load(t)
-	for _, name := range []string{"internal/cluster/probe", "internal/cluster/judge", "internal/cluster/notify"} {
+	for _, name := range []string{"internal/cluster/probe", "internal/cluster/judge", "internal/cluster/notify", "internal/cluster/arrival"} {
 		for _, bad := range impure {
 			if pkgs[name].imports[bad] && bad != "time" && bad != "net" {
 				t.Errorf("%s imports %s", name, bad)

@@ -16,6 +16,8 @@ type BackupSecrets struct {
 	Targets      []NotifyTarget         `json:"targets,omitempty"`
 	Checks       []VMSecret             `json:"checks,omitempty"`
 	FenceDevices map[string]FenceDevice `json:"fence_devices,omitempty"` // by server
+
+	AddressAgents map[string][]AddressAgent `json:"address_agents,omitempty"` // by VM
 }
 
 // VMSecret is a secret of a VM's checks.
@@ -27,7 +29,7 @@ type VMSecret struct {
 // SecretItem names something that has a secret.
 type SecretItem struct {
 	Kind SecretKind `json:"kind"`
-	Name string     `json:"name"` // VM/NAME for the secret of a check
+	Name string     `json:"name"` // VM/NAME for the secret of a check, and VM/ADDRESS for an address agent
 }
 
 // SecretKind says what a SecretItem is.
@@ -39,10 +41,16 @@ const (
 	SecretOfTarget  SecretKind = "target"
 	SecretOfCheck   SecretKind = "secret"
 	SecretOfFence   SecretKind = "fence-device"
+	SecretOfAgent   SecretKind = "address-agent"
 )
 
 // CheckItem names a secret of a VM's checks.
 func CheckItem(vm, secret string) SecretItem { return SecretItem{SecretOfCheck, vm + "/" + secret} }
+
+// AgentItem names the agent of a routed address.
+func AgentItem(vm string, a AddressAgent) SecretItem {
+	return SecretItem{SecretOfAgent, vm + "/" + a.Address.String()}
+}
 
 // Items lists the contents.
 func (s BackupSecrets) Items() (items []SecretItem) {
@@ -57,6 +65,11 @@ func (s BackupSecrets) Items() (items []SecretItem) {
 	}
 	for _, host := range slices.Sorted(maps.Keys(s.FenceDevices)) {
 		items = append(items, SecretItem{SecretOfFence, host})
+	}
+	for _, vm := range slices.Sorted(maps.Keys(s.AddressAgents)) {
+		for _, a := range s.AddressAgents[vm] {
+			items = append(items, AgentItem(vm, a))
+		}
 	}
 	return items
 }

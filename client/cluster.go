@@ -146,7 +146,8 @@ type NodeInfo struct {
 
 	Health string `json:"health,omitempty"` // up, degraded, down or unknown; also of a witness
 
-	Maintenance Maintenance `json:"maintenance,omitempty"`
+	Maintenance Maintenance     `json:"maintenance,omitempty"`
+	Entrances   []RoutedAddress `json:"entrances,omitempty"` // of a host that is being evacuated: the addresses that may still arrive through it
 }
 
 // Maintenance says how far the evacuation of a host has come.
@@ -172,6 +173,8 @@ type Info struct {
 	Conditions Conditions `json:"conditions"` // of the cluster, without those of VMs; null from an older daemon
 	// TwoServers says that the cluster has a tie-breaker and no witness, so its VMs are paired at best.
 	TwoServers bool `json:"two_servers,omitempty"`
+
+	Advice *Advice `json:"advice,omitempty"` // if a VM is down, or this host has no quorum
 }
 
 // BackupVersion is of the file. New fields are optional.
@@ -195,6 +198,8 @@ type Backup struct {
 	Verifications map[string]VerifyScheduleRequest `json:"verifications,omitempty"` // by VM, where they differ from the default
 
 	Outages map[string][][]byte `json:"outages,omitempty"` // by VM: its record of outages, as parts of JSON that are compressed with gzip
+
+	Origins []Origin `json:"origins,omitempty"` // this cluster, and those that it was recovered from
 
 	SecretItems []SecretItem `json:"secret_items,omitempty"` // what the cluster had, even if Secrets is empty
 	Secrets     string       `json:"secrets,omitempty"`      // BackupSecrets in JSON, encrypted with the operator's key
@@ -270,7 +275,8 @@ type MadeToken struct {
 type NodeChange struct {
 	Evacuation *string `json:"evacuation,omitempty"` // "", evacuate, force
 	Cordoned   *bool   `json:"cordoned,omitempty"`
-	Dead       *bool   `json:"dead,omitempty"` // an operator vouches that it has ended
+	Dead       *bool   `json:"dead,omitempty"`        // an operator vouches that it has ended
+	AcceptRisk bool    `json:"accept_risk,omitempty"` // as in DeadRequest
 }
 
 // Leave has the host forget its cluster.

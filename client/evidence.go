@@ -21,12 +21,15 @@ const (
 	// A neighbour is a third party in the guest's VLAN, such as a router or a client.
 	TestNeighbour  Test = "neighbour"  // it answers the host's ARP request
 	TestFullSize   Test = "full-size"  // and one that is padded to the guest's MTU
+	TestWitness    Test = "witness"    // probes that the witness sends to a routed guest, as the primary reports them
 	TestGuestMAC   Test = "guest-mac"  // and one that the primary sends from the guest's MAC address
 	TestBroadcasts Test = "broadcasts" // its broadcasts arrive
 )
 
 // AsksGuest reports whether the guest itself answers the test.
-func (t Test) AsksGuest() bool { return t == TestAddress || t == TestPing || t == TestPort }
+func (t Test) AsksGuest() bool {
+	return t == TestAddress || t == TestPing || t == TestPort || t == TestWitness
+}
 
 // IsRehearsal reports whether a copy does the test.
 func (t Test) IsRehearsal() bool { return t == TestFrames || t == TestDisk || t == TestArbiter }

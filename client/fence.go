@@ -19,6 +19,7 @@ type FenceInfo struct {
 	Host string `json:"host"`
 	FenceDevice
 	Tested  time.Time `json:"tested,omitzero"`   // when it has switched that server off and on
+	Seconds float64   `json:"seconds,omitempty"` // that it took in that test to confirm "off"; 0 if release 0.9 has tested it
 	Trouble string    `json:"trouble,omitempty"` // why it would not be used now
 }
 

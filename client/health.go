@@ -30,6 +30,7 @@ const (
 	KindStore   = "store"
 	KindSwitch  = "switch"
 	KindBridge  = "bridge"
+	KindUplink  = "uplink" // one server's way to the network for a routed address
 	KindDisk    = "disk"
 	KindLink    = "link"  // a network between two machines
 	KindDrive   = "drive" // the file system that holds a host's replicated disks
@@ -73,6 +74,9 @@ func (c Component) Title() string {
 func (c Component) String() string {
 	return strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", c.Title(), c.State, c.Detail), ": ")
 }
+
+// LeadsToLAN reports whether a kind of component connects one server's guests with their clients.
+func LeadsToLAN(kind string) bool { return kind == KindBridge || kind == KindUplink }
 
 // Failed reports whether the component is down or degraded.
 func (c Component) Failed() bool { return c.State == Down || c.State == Degraded }

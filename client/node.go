@@ -28,6 +28,8 @@ type Node struct {
 	Program     string      `json:"program,omitempty"` // version of its daemon
 	Release     Release     `json:"release,omitempty"` // of its daemon; 0 for 0.6 and earlier
 
+	MachineKey string `json:"machine_key,omitempty"` // the public key that it keeps through all rotations; empty before release 0.10
+
 	Links []netip.AddrPort `json:"links,omitempty"` // where its daemon answers probes, on one network or two
 
 	FlushSeconds float64 `json:"flush_seconds,omitempty"` // how long a flush of its etcd member has lately taken
@@ -51,7 +53,8 @@ const (
 	Release07      Release = 7
 	Release08      Release = 8
 	Release09      Release = 9
-	CurrentRelease         = Release09
+	Release10      Release = 10
+	CurrentRelease         = Release10
 )
 
 func (r Release) String() string { return fmt.Sprintf("0.%d", int(r)) }

@@ -20,6 +20,9 @@ const (
 	Moved      Outcome = "moved"
 	FailsOver  Outcome = "fails over" // it could not be handed over, but has a backup
 	StillRuns  Outcome = "still running"
+
+	// AddressStays is a further outcome of a VM whose routed address may still arrive through the host. Error names the address.
+	AddressStays Outcome = "address not moved"
 )
 
 // VMOutcome is the outcome for one VM.

@@ -82,6 +82,7 @@ type Pause struct {
 	Kind         PauseKind `json:"kind"`
 	Host         string    `json:"host"`                   // on which the VM continued
 	Milliseconds int64     `json:"milliseconds,omitempty"` // a copy of a release before 0.8 does not measure them
+	InOutage     bool      `json:"in_outage,omitempty"`    // the VM counts as down during it, so its clients were not spared
 }
 
 // PauseKind says what a VM has paused for.

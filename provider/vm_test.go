@@ -255,9 +255,10 @@ func TestDiscsAndLinksChangeWhileRunning(t *testing.T) {
 // No VM is made from an imported machine that has more disks or cards than the configuration.
 func TestImportedMachineMustBeDescribed(t *testing.T) {
 	for says, spec := range map[string]client.Spec{
-		"has 3 disks":                               {Disks: []client.Disk{"replicated:aaaaaaaaaaaa", "replicated:bbbbbbbbbbbb", "replicated:cccccccccccc"}},
-		`source = "replicated,bus=sata"`:            {Disks: []client.Disk{"replicated:aaaaaaaaaaaa,bus=sata"}},
-		`networks = ["none,mac=52:54:00:00:00:01"]`: {Network: "none,mac=52:54:00:00:00:01"},
+		"has 3 disks":                                 {Disks: []client.Disk{"replicated:aaaaaaaaaaaa", "replicated:bbbbbbbbbbbb", "replicated:cccccccccccc"}},
+		`source = "replicated,bus=sata"`:              {Disks: []client.Disk{"replicated:aaaaaaaaaaaa,bus=sata"}},
+		`networks = ["route:10.0.0.50,2001:db8::50"]`: {Network: "route:10.0.0.50,2001:db8::50"},
+		`networks = ["none,mac=52:54:00:00:00:01"]`:   {Network: "none,mac=52:54:00:00:00:01"},
 	} {
 		spec.Image, spec.OnCrash = "db", vmspec.OnCrashReset
 		d := &daemon{answer: func(string) (any, error) { return client.VM{Spec: spec}, nil }}

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The long trials and measurements. "make trial" lists them, and "make trial T=name" runs one.
 #
-# "make evidence" runs a trial once for each line above its target that has this form, and makes a row in docs/reference/trials.md of it:
+# "make evidence" runs a trial once for each line above its target that has this form, and makes a row in docs/internals/trials.md of it:
 #
 #	#> LANE [root] [memory=GIB] [disk=GIB] [program=EITHER,OR] [VARIABLE=VALUE ...]: what it breaks
 #
@@ -31,16 +31,17 @@ chaos: build ## kill a replica at N random moments of a load
 # faults; otherwise for seconds, among many. The garbage collector may take its time.
 SEED ?= 0
 SEEDS ?= $(if $(filter command line,$(origin SEED)),1,1000)
-#> computing: [simulated clusters](RELIABILITY.md#simulation), with constant faults
+#> computing: [simulated clusters](../reference/RELIABILITY.md#simulation), with constant faults
 #> computing LONG=1 HOURS=300: the same for hours, with occasional faults
 #> computing SEVERAL=1 SEEDS=200: the same with several backups, planned moves and double faults
 #> computing CHECKPOINTS=1 SEEDS=200: the same with checkpoints, as on KVM
-sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1 with several backups; CHECKPOINTS=1 without replay; BRIDGED=1 with moves under numbered frames
-	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run $(if $(SEVERAL),TestSeveral,TestSeeds) ./test/sim/vopr -args -seed $(SEED) $(if $(LONG),-long) $(if $(CHECKPOINTS),-checkpoints) $(if $(BRIDGED),-bridged) \
+#> computing FENCING=1 SEEDS=500: two servers with fence devices, among cuts of any length
+sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1 with several backups; CHECKPOINTS=1 without replay; BRIDGED=1 with moves under numbered frames; FENCING=1 two servers with fence devices
+	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run $(if $(FENCING),'TestFencing$$',$(if $(SEVERAL),TestSeveral,TestSeeds)) ./test/sim/vopr -args -seed $(SEED) $(if $(LONG),-long) $(if $(CHECKPOINTS),-checkpoints) $(if $(BRIDGED),-bridged) \
 		$(if $(HOURS),-hours $(HOURS),-seeds $(SEEDS)) $(if $(filter 1,$(SEEDS)),-trace)
 
 sequences: SEEDS = $(if $(filter command line,$(origin SEED)),1,200)
-#> waiting root SEEDS=6: hosts and free space, during [random commands](RELIABILITY.md#commands-that-handle-data)
+#> waiting root SEEDS=6: hosts and free space, during [random commands](../reference/RELIABILITY.md#commands-that-handle-data)
 sequences: hooked ## random commands on real clusters while hosts go down and disks fill: SEED=n, SEEDS=n, STEPS=n; as root
 	$(E2E:trial=long)/commands -run TestSequences \
 		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
@@ -54,13 +55,13 @@ FUZZTIME ?= 10s
 fuzz: ## each fuzz target of the tree for FUZZTIME; FUZZ=words picks some
 	GO=$(GO) test/fuzz.sh $(FUZZTIME) '$(FUZZ)'
 
-#> computing: tandem's own code, with [planted bugs](RELIABILITY.md#planted-bugs)
+#> computing: tandem's own code, with [planted bugs](../reference/RELIABILITY.md#planted-bugs)
 mutants: ## plant known bugs, one at a time: the tests must find each; MUTANT=words picks some
 	$(GO) run ./test/mutants -run '$(MUTANT)'
 
 # Each property of the model holds; without any one of the rules one does not.
 model: TOOLS = spin gcc libc6-dev
-#> computing: [the protocol's rules](RELIABILITY.md#model-checking), in all interleavings
+#> computing: [the protocol's rules](../reference/RELIABILITY.md#model-checking), in all interleavings
 model: tools ## check the models of the protocol, of the relay, of kept memory and of the tie-breaker
 	@mkdir -p bin/model && cd bin/model && \
 	model=golive; pan() { spin -a $$1 $$(find $(CURDIR)/internal -name $$model.pml) >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
@@ -86,6 +87,10 @@ model: tools ## check the models of the protocol, of the relay, of kept memory a
 	for r in ANSWER REWRITE WAIT USED KEEP DROP DAEMON STORED TURN PROOF DEADLINE FLUSH; do \
 		says "without the rule $$r" "$$(pan -DWITHOUT=$$r -DSAFETY)" 1; done; \
 	test "$$(pan -DREACH=proven -DSAFETY)" = 'errors: 1' || { echo 'ties.pml never proves a server to be off'; exit 1; }; \
+	model=fencing; says 'fencing, with liveness' "$$(pan '' '' -a)" 0; \
+	for r in WAIT EXPIRE LAN AGENT WAIVE REFUSE MEMORY TURN; do \
+		says "without the rule $$r" "$$(pan -DWITHOUT=$$r '' -a)" 1; done; \
+	test "$$(pan '-DREACH=live[1]' '' -a)" = 'errors: 1' || { echo 'in fencing.pml, the second server never takes over'; exit 1; }; \
 	echo "All properties hold, and they fail without any one of $$rules rules." | $(FOUND)
 
 #> waiting root N=12: the hosts of a cluster
@@ -96,7 +101,7 @@ chaos-cluster: build ## lose a host of three, N times, under a client's load; as
 chaos-cluster-moves: build ## move a copy in a cluster N times under load, and kill any copy during each move; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestChaosClusterMoves
 
-#> waiting root N=9: the power of [two servers and a witness](RELIABILITY.md#two-servers-and-a-witness)
+#> waiting root N=9: the power of [two servers and a witness](../reference/RELIABILITY.md#two-servers-and-a-witness)
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestPowerLoss
 
@@ -105,9 +110,9 @@ two-servers: build ## cut the power of two servers without a witness N times, th
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestTwoServers
 
 fence: TOOLS = fence-agents ipmitool openipmi iproute2
-#> waiting root: two servers with simulated BMCs, which go off, hang or lose their cable
-fence: tools build ## failovers through the real fence_ipmilan and OpenIPMI's simulator; as root
-	$(E2E)/cluster -run TestFenceAgents
+#> waiting root: two servers with quick and with slow simulated BMCs, which go off, hang or lose their cable
+fence: tools build ## failovers through the real fence_ipmilan and OpenIPMI's simulator, with quick BMCs and with slow ones; CASES=quick or slow picks one; as root
+	$(E2E)/cluster -run 'TestFenceAgents/$(CASES)'
 
 remote-witness: TOOLS = wireguard-go wireguard-tools nftables iproute2
 #> waiting root: the tunnel to a witness, and then a server
@@ -159,7 +164,7 @@ generation: build ## Linux reseeds its random numbers at a resume and not at a f
 spare: build ## a cluster of four hosts loses one for good; as root
 	$(E2E)/cluster -run 'TestSpare$$'
 
-#> alone root memory=20: [a large guest](RELIABILITY.md#real-sizes) that rewrites its memory and disk
+#> alone root memory=20: [a large guest](../reference/RELIABILITY.md#real-sizes) that rewrites its memory and disk
 busy-guest: build ## a guest of 8 GiB rewrites its memory and disk, gets a backup over 1 Gbit/s, and fails over; as root
 	$(E2E)/failover -run TestSizeBusyGuest
 
@@ -174,7 +179,7 @@ many-vms: build ## 30 VMs on two servers, one of which loses power; as root
 idle-daemon: build ## the CPU time of the daemons of an idle cluster; as root
 	$(E2E)/failover -run TestSizeIdleDaemon
 
-#> alone root N=10: the primary's process [in a cluster](RELIABILITY.md#hosts-of-a-cluster)
+#> alone root N=10: the primary's process [in a cluster](../reference/RELIABILITY.md#hosts-of-a-cluster)
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestFailovers
 
@@ -214,6 +219,12 @@ move-stack: TOOLS = iproute2 e2fsprogs openssh-client curl
 move-stack: tools build ## PostgreSQL, a web application and a broker move in from another Docker host, and meet a power cut, a reboot and put-back; as root
 	$(E2E)/admin -run '^TestMoveStack$$'
 
+STACKS ?= 20
+same-stack: TOOLS = iproute2 openssh-client
+#> alone root: generated Compose stacks, which are edited and half updated before [their move](../guide/compose.md#move-a-running-stack)
+same-stack: tools build ## STACKS generated stacks are moved from a real Docker, and must arrive the same; as root
+	TANDEM_ROUNDS=$(STACKS) $(E2E)/admin -run '^TestMovedStackIsTheSame$$'
+
 compose-judge: TOOLS = e2fsprogs
 compose-judge: tools build ## the guest's own Compose and Docker accept and refuse projects during their builds
 	$(E2E)/admin -run '^TestGuestJudgesProject$$'
@@ -233,7 +244,7 @@ bin/appliance: | tools
 
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
 SEEDED = TANDEM_ROUNDS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(E2E)
-#> waiting N=12: primaries [under PostgreSQL](RELIABILITY.md#databases-and-files-under-kills)
+#> waiting N=12: primaries [under PostgreSQL](../reference/RELIABILITY.md#databases-and-files-under-kills)
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
 	$(SEEDED)/failover -run TestChaosPostgres
 
@@ -252,29 +263,37 @@ chaos-fio: build ## kill the primary N times under fio with verify=crc32c: no mi
 # The plot and the table are SOAK.svg and SOAK.md, anew after each failure.
 SOAK ?= bin/soak
 soak: HOURS ?= 2
-#> waiting root HOURS=2: [the tutorial's guest with an archive](RELIABILITY.md#soak-test), once a minute
+#> waiting root HOURS=2: [the tutorial's guest with an archive](../reference/RELIABILITY.md#soak-test), once a minute
 soak: build ## the tutorial's guest with an archive and a mixed load, with a failure a minute, for HOURS; as root
 	TANDEM_DURATION=$(HOURS)h TANDEM_SOAK=$(abspath $(SOAK)) $(E2E)/failover -run TestSoak
 
 MINUTES ?= 10
-#> waiting root MINUTES=1: [either copy, for moments](RELIABILITY.md#no-needless-failovers)
+#> waiting root MINUTES=1: [either copy, for moments](../reference/RELIABILITY.md#no-needless-failovers)
 suspicion: build ## stop replicas for up to 200 ms again and again on busy cores, for MINUTES; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestBusyPair/suspicion
 
-#> waiting root: [a backup's supply of CPU time](RELIABILITY.md#a-slow-backup)
+#> waiting root: [a backup's supply of CPU time](../reference/RELIABILITY.md#a-slow-backup)
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
 	$(E2E)/failover -run TestBusyPair/slow
 
-#> computing SAMPLE=50 SEEDS=100: the machines and the LAN of [a simulated cluster](RELIABILITY.md#the-status-against-the-truth), and an operator's commands
+#> computing SAMPLE=50 SEEDS=100: the machines and the LAN of [a simulated cluster](../reference/RELIABILITY.md#the-status-against-the-truth), and an operator's commands
 truth: ## real daemons on simulated machines: SAMPLE scenarios of the LAN and SEEDS random ones; SCENARIO='text' traces one
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run 'TestRules$(if $(SCENARIO),,|TestSeeds)' ./test/truth -args -sample $(or $(SAMPLE),20) -seeds $(or $(SEEDS),40) -scenario '$(SCENARIO)'
+
+#> computing SEEDS=20: the machines and the LAN of a simulated cluster with a [routed card](../guide/routed.md)
+truth-routed: ## SEEDS scenarios of that simulation with a routed card
+	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run TestRoutedSeeds ./test/truth -args -seeds $(or $(SEEDS),20)
+
+#> computing SEEDS=60: a simulated cluster, with [emergencies](../guide/emergency.md) after power cuts, rotations, restores and recoveries
+emergency: ## SEEDS random mishaps on simulated machines, and an operator who types only what the status prints
+	GOGC=800 TANDEM_ROUNDS=$(or $(SEEDS),40) $(GO) test -count=1 -timeout 0 ./test/emergency
 
 #> waiting root: the LAN of real daemons, in a sample of the simulator's scenarios
 truth-real: tools build ## a sample of those scenarios on real daemons, or the one in SCENARIO; as root
 	TANDEM_SCENARIO='$(SCENARIO)' $(E2E)/failover -parallel 3 -run TestTruth
 
 half-dead: N = 10
-#> waiting root N=2: [one part of a machine](RELIABILITY.md#servers-that-are-half-dead) at a time, and then random pairs
+#> waiting root N=2: [one part of a machine](../reference/RELIABILITY.md#servers-that-are-half-dead) at a time, and then random pairs
 half-dead: build ## each fault of a half-dead server on each machine, then N random pairs of them; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks'
 
@@ -291,7 +310,7 @@ calls: tools build ## calls, Modbus polls and datagrams through moves, kills and
 false-alarms: tools build ## count the false alarms of --failover-time 50ms with a busy guest, for MINUTES; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestFalseAlarms
 
-#> waiting root N=2: a service, servers and the whole site, beside [an outside client's log](RELIABILITY.md#the-record-of-outages)
+#> waiting root N=2: a service, servers and the whole site, beside [an outside client's log](../reference/RELIABILITY.md#the-record-of-outages)
 report: build ## N rounds of faults in a random order: the record of outages must agree with an outside client; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestReportAgainstClient
 
@@ -331,11 +350,14 @@ kvm-beds: tools build ## Debian 12 and 13 boot with BIOS and UEFI and lose their
 		test -z "$$failed" || { echo "These runs failed:$$failed." | $(FOUND); exit 1; }
 
 divergence: TOOLS = busybox-static stress-ng openssl seabios grub-common grub-pc-bin xorriso
-#> computing: [the JITs' slices and caches](RELIABILITY.md#the-engines), under Linux and Xen
+#> computing: [the JITs' slices and caches](../reference/RELIABILITY.md#the-engines), under Linux and Xen
 divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, against the interpreter: SEED=n, SEEDS=n, GUEST=regexp, RECORDING=file, KVM_UNIT_TESTS=dir
 	TANDEM_KEEP=$(CURDIR)/bin/divergence TANDEM_ROUNDS=$(if $(filter command line,$(origin SEEDS)),$(SEEDS),1) \
 		$(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) TANDEM_RECORDING=$(abspath $(RECORDING)) KVM_UNIT_TESTS=$(abspath $(KVM_UNIT_TESTS)) \
 		$(E2E)/guest -run 'TestDivergence/($(GUEST))'
+
+bench-routed: build ## the request rates and the pause of a routed card beside those of a bridge; as root
+	$(E2E)/routed -run TestMeasureBesideBridge
 
 bench-cluster: TOOLS = iproute2 e2fsprogs openssh-client
 bench-cluster: tools build ## the tutorial's guest in a cluster: boots, short programs, Redis and nginx; OTHER=program measures a second tandem; as root
@@ -352,7 +374,7 @@ lan: build ## after a failover, a switch finds keepalived, a container and a VLA
 admin: N = 200
 admin: TOOLS = mmdebstrap systemd-container iproute2
 admin: ARCHES = $(shell $(GO) env GOARCH)
-#> waiting root N=12: hosts with systemd, by [routine work](RELIABILITY.md#routine-work-on-hosts)
+#> waiting root N=12: hosts with systemd, by [routine work](../reference/RELIABILITY.md#routine-work-on-hosts)
 admin: tools packages bin/debian-network.tar ## N random chores of an administrator on machines with systemd: SEED=n; as root
 	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(SEEDED)/admin -run 'TestAdministration$$'
 
@@ -415,7 +437,7 @@ release-test: export ARCHES = $(shell $(GO) env GOARCH)
 release-test: tools tofu release ## Ansible and OpenTofu find the role and the provider in a release's packages and archives; as root
 	TANDEM_TOFU=$(TOFU) TANDEM_RELEASE=$(CURDIR)/$(DIST)/release $(E2E)/admin -run 'TestRelease$$'
 
-LAST_RELEASE = 3c95e5b
+LAST_RELEASE = 6b48c74
 ansible-test: TOOLS = ansible-core openssh-client curl mmdebstrap systemd-container iproute2 dnsmasq-base
 ansible-test: ARCHES = $(shell $(GO) env GOARCH)
 #> waiting root: nothing, but the playbooks install and upgrade a cluster

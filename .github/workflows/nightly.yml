@@ -17,7 +17,7 @@ jobs:
       artifact: evidence
       files: |
         bin/evidence
-        docs/reference/trials.md
+        docs/internals/trials.md
   installation:
     strategy:
       fail-fast: false

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -48,7 +49,7 @@ func clusterBackup() *cobra.Command {
 	c.Long = "The file contains each VM's definition, placement rules, FT setting, schedules and record of\n" +
 		"outages, and the hashes of the API tokens. It contains no disks or snapshots. 'tandem cluster\n" +
 		"recover --from FILE' recreates the VMs in another cluster, with the disks that they had.\n\n" +
-		"With --key-file it also contains archives, fence devices, notification targets and secrets of checks,\n" +
+		"With --key-file it also contains archives, fence devices, address agents, notification targets and secrets of checks,\n" +
 		"encrypted with that key. Keep a copy of the key outside the cluster."
 	c.Flags().StringVar(&keyFile, "key-file", "", "include the secrets, encrypted with the key in this file, which is created if it does not exist")
 	return c
@@ -71,7 +72,7 @@ type recovery struct {
 }
 
 func (r *recovery) addFlags(flags *pflag.FlagSet) {
-	flags.BoolVar(&r.force, "force", false, "take the disks even from VMs of the old cluster that are still connected")
+	flags.BoolVar(&r.force, "force", false, "take the VMs and their disks even from an old cluster that is still running")
 	flags.StringVar(&r.from, "from", "", "file written by tandem cluster backup")
 	flags.BoolVar(&r.start, "start", false, "start the VMs that were set to run")
 }
@@ -83,7 +84,7 @@ func clusterRecover() *cobra.Command {
 			if r.from == "" {
 				return usageError{errors.New("give the file of tandem cluster backup with --from")}
 			}
-			return restore(ctx, c.OutOrStdout(), a, r)
+			return restore(ctx, c.OutOrStdout(), c.ErrOrStderr(), a, r)
 		})
 	c.Long = "Recreates the VMs of a cluster whose hosts were lost. Run it in a new cluster that can\n" +
 		"reach the old disks; hosts join that cluster in the usual way. A VM that already exists only gets\n" +
@@ -95,7 +96,7 @@ func clusterRecover() *cobra.Command {
 	return c
 }
 
-func restore(ctx context.Context, w io.Writer, a *asks, how recovery) error {
+func restore(ctx context.Context, w, warnings io.Writer, a *asks, how recovery) error {
 	path := how.from
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -117,6 +118,9 @@ func restore(ctx context.Context, w io.Writer, a *asks, how recovery) error {
 	daemon, list := a.client(), []restored{}
 	there, err := daemon.VMs(ctx)
 	if err != nil {
+		return err
+	}
+	if err := succeed(ctx, warnings, daemon, b, how.force); err != nil {
 		return err
 	}
 	note := func(kind, name string, err error) {
@@ -147,6 +151,29 @@ func restore(ctx context.Context, w io.Writer, a *asks, how recovery) error {
 	return printRestored(w, a, append(list, restoreSecrets(ctx, daemon, b, secrets)...))
 }
 
+// succeed tells the cluster which one it replaces, and warns about the machines of that one.
+func succeed(ctx context.Context, w io.Writer, daemon *client.Client, b client.Backup, force bool) error {
+	if info, err := daemon.Info(ctx); err != nil || info.Cluster == b.Cluster || b.Cluster == "" {
+		return err
+	}
+	if len(b.Origins) == 0 { // a release before 0.10 has made it
+		b.Origins = []client.Origin{{Cluster: b.Cluster}}
+	}
+	old, err := daemon.Succeed(ctx, client.SucceedRequest{Origins: b.Origins, Force: force})
+	if err != nil && !errors.Is(err, client.ErrOlder) {
+		return err
+	}
+	if len(old.Rejoin) > 0 {
+		fmt.Fprintf(w, "warning: keep %s off unless it can reach this host, or the VMs may run twice. It then joins this cluster by itself, and newer disks there are set aside.\n",
+			strings.Join(old.Rejoin, " and "))
+	}
+	if len(old.Strangers) > 0 || len(b.Origins[0].Machines) == 0 && len(old.Rejoin) == 0 {
+		fmt.Fprintf(w, "warning: keep %s off, or the VMs may run twice. To use such a server again, boot it without its network, run 'tandem cluster leave --yes' there, and join it to this cluster.\n",
+			cmp.Or(strings.Join(old.Strangers, " and "), "the servers of the old cluster"))
+	}
+	return nil
+}
+
 // printRestored fails if anything in the list has.
 func printRestored(w io.Writer, a *asks, list []restored) error {
 	failed := len(slices.DeleteFunc(slices.Clone(list), func(r restored) bool { return r.Error == "" }))
@@ -162,7 +189,7 @@ func printRestored(w io.Writer, a *asks, list []restored) error {
 		}
 	})
 	if err == nil && failed > 0 {
-		err = fmt.Errorf("%d of %d could not be restored: fix the errors above, then restore the same file again", failed, len(list))
+		err = fmt.Errorf("%d of %d could not be restored: do what the errors above say, and restore the same file again if anything is missing", failed, len(list))
 	}
 	return err
 }

@@ -22,7 +22,7 @@ func takeBackup(ctx context.Context, daemon *client.Client, file, keyFile string
 	if keyFile == "" {
 		b, err := daemon.Backup(ctx)
 		if len(b.SecretItems) > 0 {
-			fmt.Fprintln(notes, "This backup leaves out archives, fence devices, notification targets and the secrets of checks: add --key-file to include them.")
+			fmt.Fprintln(notes, "This backup leaves out archives, fence devices, address agents, notification targets and the secrets of checks: add --key-file to include them.")
 		}
 		return b, err
 	}
@@ -71,6 +71,11 @@ func restoreSecrets(ctx context.Context, daemon *client.Client, b client.Backup,
 	}
 	for host, d := range all.FenceDevices {
 		adders[client.SecretItem{Kind: client.SecretOfFence, Name: host}] = func() error { return daemon.SetFenceDevice(ctx, host, d) }
+	}
+	for vm, agents := range all.AddressAgents {
+		for _, a := range agents {
+			adders[client.AgentItem(vm, a)] = func() error { return daemon.SetAddressAgent(ctx, vm, a) }
+		}
 	}
 	for _, item := range neededSecrets(b) {
 		r := restored{Kind: string(item.Kind), Name: item.Name}
@@ -128,6 +133,13 @@ func findSecret(ctx context.Context, daemon *client.Client, item client.SecretIt
 	case client.SecretOfFence:
 		list, err := daemon.FenceDevices(ctx)
 		return slices.ContainsFunc(list, func(d client.FenceInfo) bool { return d.Host == item.Name }), "tandem fence set " + item.Name, err
+	case client.SecretOfAgent:
+		vm, address, _ := strings.Cut(item.Name, "/")
+		list, err := daemon.Addresses(ctx)
+		has := func(i client.AddressInfo) bool {
+			return i.Agent != "" && client.AgentItem(i.VM, i.AddressAgent) == item
+		}
+		return slices.ContainsFunc(list, has), "tandem address set " + vm + " AGENT --address " + address, err
 	case client.SecretOfCheck:
 		vm, name, _ := strings.Cut(item.Name, "/")
 		list, err := daemon.Secrets(ctx, vm)

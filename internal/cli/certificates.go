@@ -32,11 +32,15 @@ func certificatesCommand() *cobra.Command {
 			})
 		})
 	rotate := asking("rotate", "Replace the cluster's CA and all host and VM certificates, without downtime", 0, 0, "no arguments",
-		func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
+		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
 			if err := a.client().Rotate(ctx); err != nil {
 				return err
 			}
-			return settled(ctx, a.client())
+			if err := settled(ctx, a.client()); err != nil {
+				return err
+			}
+			fmt.Fprintln(c.ErrOrStderr(), "The cluster has a new CA, and no longer trusts the old one. A machine that is off gets its certificate when it returns.")
+			return nil
 		})
 	var yes bool
 	revoke := asking("revoke NODE", "Remove a host whose key was stolen, even if it is still online, and replace the CA", 1, 1, "the name of a node",

@@ -43,7 +43,8 @@ func cloneCommand() *cobra.Command {
 		"from the disks as they were at one instant, as after a power cut. Disks in a store are copied within\n" +
 		"the same store, under the new name; the store must run with --dir for that.\n\n" +
 		"The clone has its own MAC address, so DHCP gives it a different IP address. It does not get a fixed\n" +
-		"address from the kernel command line of NAME; --append gives it one of its own.\n\n" +
+		"address from the kernel command line of NAME; --append gives it one of its own. Nor does it get a routed\n" +
+		"address: that card has no cable, unless --network gives it another.\n\n" +
 		"Everything on the disks is the same, including the host name, SSH host keys, /etc/machine-id and\n" +
 		"static addresses. Change these before both VMs are on the same network: start the clone with\n" +
 		"--network none, or on another bridge, and use its console."

@@ -197,7 +197,7 @@ func clusterEvacuate() *cobra.Command {
 		"the host, and says what cannot be moved."
 	c.Flags().BoolVar(&force, "force", false, "proceed even if VMs lose their protection")
 	c.Flags().BoolVar(&dry, "dry-run", false, "only list the copies that would move")
-	c.Flags().DurationVar(&wait, "wait", 0, "wait up to this long until no VM has a copy on the host")
+	c.Flags().DurationVar(&wait, "wait", 0, "wait up to this long until no VM has a copy or a routed address on the host")
 	return c
 }
 
@@ -210,7 +210,7 @@ func clusterRestore() *cobra.Command {
 			case (r.from == "") == (len(list) == 0):
 				return usageError{errors.New("give the name of a node; tandem cluster recover --from FILE restores a cluster backup")}
 			case r.from != "":
-				return restore(ctx, c.OutOrStdout(), a, r)
+				return restore(ctx, c.OutOrStdout(), c.ErrOrStderr(), a, r)
 			case r.start, r.force:
 				return usageError{errors.New("--start and --force apply only to a cluster backup: use tandem cluster recover --from FILE")}
 			}
@@ -241,7 +241,7 @@ func awaitEvacuation(ctx context.Context, stderr io.Writer, daemon *client.Clien
 	case waiting.Err() == nil:
 		return err
 	}
-	return fmt.Errorf("%s still runs copies of VMs after %v: the list says why, and the evacuation continues", host, most)
+	return fmt.Errorf("%s still runs copies of VMs, or gets their packets, after %v: the list says why, and the evacuation continues", host, most)
 }
 
 // copied is a copy on a host.
@@ -252,7 +252,7 @@ type copied struct {
 	Detail string `json:"detail,omitempty"` // what becomes of it
 }
 
-// copiesOn finds the replicas that run on a host, and the data that only this host has.
+// copiesOn finds the replicas and routed addresses on a host, and the data that only this host has.
 func copiesOn(ctx context.Context, daemon *client.Client, host string) (list, data []copied, err error) {
 	vms, err := daemon.VMs(ctx)
 	if err != nil {
@@ -267,9 +267,29 @@ func copiesOn(ctx context.Context, daemon *client.Client, host string) (list, da
 			list = append(list, copied{VM: v.Name, Role: "backup", Detail: v.Detail})
 		}
 	}
-	data, err = dataOn(ctx, daemon, host, list)
-	return list, data, err
+	if data, err = dataOn(ctx, daemon, host, list); err != nil {
+		return nil, nil, err
+	}
+	addresses, err := addressesOn(ctx, daemon, host, list)
+	return append(list, addresses...), data, err
 }
+
+// addressesOn lists the routed addresses that may arrive through a host, of the VMs that have no replica there.
+func addressesOn(ctx context.Context, daemon *client.Client, host string, replicas []copied) (list []copied, _ error) {
+	nodes, err := daemon.Nodes(ctx)
+	for _, h := range nodes {
+		for _, a := range h.Entrances {
+			if h.Name == host && !slices.ContainsFunc(replicas, func(r copied) bool { return r.VM == a.VM }) {
+				list = append(list, copied{VM: a.VM, Role: addressRole, Name: a.Address.String(), Detail: a.Address.String() + " may still arrive through " + host + ", which must stay on"})
+			}
+		}
+	}
+	return list, err
+}
+
+const addressRole = "address"
+
+func isReplica(c copied) bool { return c.Role != addressRole }
 
 const copyStays = "A copy stays until another host is suitable for it; --force moves it even if its VM loses its protection."
 
@@ -290,7 +310,7 @@ func tellEvacuation(ctx context.Context, w io.Writer, a *asks, host string, forc
 		switch {
 		case len(list)+len(data) == 0:
 			fmt.Fprintf(w, "no copy runs on %s now, and it will get no new ones\n", host)
-		case !forced && len(list) > 0:
+		case !forced && slices.ContainsFunc(list, isReplica):
 			fmt.Fprintln(w, copyStays)
 		}
 	})
@@ -317,7 +337,7 @@ func wouldMove(ctx context.Context, w io.Writer, a *asks, host string, forced bo
 		switch {
 		case len(list)+len(data) == 0:
 			fmt.Fprintf(w, "there is nothing on %s to move\n", host)
-		case !forced && len(list) > 0:
+		case !forced && slices.ContainsFunc(list, isReplica):
 			fmt.Fprintln(w, copyStays)
 		}
 	})

@@ -72,7 +72,8 @@ func fenceTest() *cobra.Command {
 			fmt.Fprintf(c.ErrOrStderr(), "The device controls %s. Put that server back into service with: tandem cluster restore %[1]s\n", list[0])
 			return printFenceDevices(ctx, c, a, nil)
 		})
-	c.Long = "Evacuate the server first, and run this command on the other one."
+	c.Long = "Evacuate the server first, and run this command on the other one. The test passes only if the server reboots.\n" +
+		"It measures how long the device takes, and failovers allow it that time."
 	c.Example = "  tandem cluster evacuate b --force --wait 10m\n  tandem fence test b --yes"
 	c.Flags().BoolVar(&yes, "yes", false, "confirm that the power may be cut")
 	return c
@@ -90,12 +91,16 @@ func printFenceDevices(ctx context.Context, c *cobra.Command, a *asks, _ []strin
 		return err
 	}
 	return a.print(c.OutOrStdout(), list, func(w io.Writer) {
-		fmt.Fprintln(w, "SERVER\tDEVICE\tSTATE")
+		fmt.Fprintln(w, "SERVER\tDEVICE\tTAKES\tSTATE")
 		for _, d := range list {
 			for _, name := range slices.Sorted(maps.Keys(d.Options)) {
 				d.Agent += " " + name + "=" + d.Options[name]
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\n", d.Host, d.Agent, cmp.Or(d.Trouble, "ready"))
+			takes := "not measured"
+			if d.Seconds > 0 {
+				takes = fmt.Sprintf("%.1f s", d.Seconds)
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.Host, d.Agent, takes, cmp.Or(d.Trouble, "ready"))
 		}
 	})
 }

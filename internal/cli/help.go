@@ -103,7 +103,7 @@ var choices = map[string][]string{
 	"kill":    {"primary", "backup", "both", "stopped", "switch"},
 	"role":    {"view", "operate", "admin"},
 	"format":  {"text", "json"}, // of the demo
-	"network": {"user", "none", "switch:", "tap:"},
+	"network": {"user", "none", "route:", "switch:", "tap:"},
 	"reads":   {"log", "backup"},
 	"disks":   {"shared", "replicated"},
 }
@@ -120,7 +120,7 @@ var groups = []struct {
 	{"Work in a guest:", []string{"console", "ssh", "screen", "screenshot", "send-keys", "record"}},
 	{"Keep and restore data:", []string{"snapshot", "archive", "rewind"}},
 	{"Hosts:", []string{"cluster", "nodes", "node", "witness", "fence", "support-bundle"}},
-	{"Shared storage and network:", []string{"store", "switch"}},
+	{"Shared storage and network:", []string{"store", "switch", "address"}},
 }
 
 // firstFlags are those that people need first, of the commands that have many.

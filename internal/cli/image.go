@@ -166,9 +166,10 @@ func imageBuildCommand() *cobra.Command {
 			"configured in a temporary VM, once for all images with the same packages.\n\n" +
 			"With --server, the guest is ordinary Debian, which you maintain with apt. --compose adds Docker and a\n" +
 			"Compose project to that. Otherwise the guest is small, and has a minimal init of tandem's.\n\n" +
-			"With --with-data, a Compose stack brings its volumes, its bind mounts and the images that it runs. When\n" +
-			"all else is ready, the command asks before it stops the stack for the copy. The stack then stays stopped,\n" +
-			"unless the build fails or you give --restart.\n\n" +
+			"With --with-data, a Compose stack moves as it runs: with its containers' settings, images and files, its\n" +
+			"volumes and its bind mounts. The command says what differs and what stays behind. When all else is ready,\n" +
+			"it asks before it stops the stack for the copy. The stack then stays stopped, unless the build fails or\n" +
+			"you give --restart.\n\n" +
 			"With --ssh-key, the guest starts an SSH server that accepts these keys for root and for each --user.",
 		Example: "  tandem image build files --server --packages samba --ssh-key ~/.ssh/id_ed25519.pub\n" +
 			"  tandem image build home --compose compose.yaml\n" +

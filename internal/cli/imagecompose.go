@@ -29,9 +29,9 @@ func (p *composeFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&p.File, "compose", "", "build a server that runs this Compose project with Docker: its file or directory, here or at ssh://USER@HOST/PATH")
 	f.StringArrayVar(&p.Saved, "load", nil, "with --compose: take images from this file of docker save instead of their registries; may be repeated")
 	f.BoolVar(&p.Insecure, "insecure", false, "with --compose: connect to the registries with plain HTTP")
-	f.BoolVar(&p.WithData, "with-data", false, "with --compose: stop the stack where it runs, and copy its volumes and all its bind mounts")
-	f.StringArrayVar(&p.LeaveOut, "leave-out", nil, "with --compose: do not copy this volume or path; may be repeated")
-	f.BoolVar(&p.DryRun, "dry-run", false, "with --compose: only show what would be copied, and its size")
+	f.BoolVar(&p.WithData, "with-data", false, "with --compose: stop the stack where it runs, and copy its volumes, all its bind mounts and its containers' own files")
+	f.StringArrayVar(&p.LeaveOut, "leave-out", nil, "with --compose: do not copy this volume or path, or with container:NAME what a container has outside them; may be repeated")
+	f.BoolVar(&p.DryRun, "dry-run", false, "with --compose: only show what would be copied, and what would stay behind")
 	f.BoolVar(&p.SkipCheck, "skip-check", false, "with --compose: do not let the guest's Docker check the project in a temporary VM")
 	f.BoolVar(&p.yes, "yes", false, "with --with-data: stop the stack without asking")
 	f.BoolVar(&p.Restart, "restart", false, "with --with-data: start the stack again on the old machine after the copy")
@@ -55,12 +55,34 @@ func (p *composeFlags) check(c *cobra.Command, o debian.Options) error {
 }
 
 func (p *composeFlags) options(c *cobra.Command) compose.Options {
-	if in, ok := c.InOrStdin().(*os.File); p.yes {
-		p.Confirm = func(context.Context, string) bool { return true }
-	} else if ok && term.IsTerminal(int(in.Fd())) {
+	if in, ok := c.InOrStdin().(*os.File); ok && term.IsTerminal(int(in.Fd())) {
 		p.Confirm = func(ctx context.Context, question string) bool { return askYesOrNo(ctx, in, c.ErrOrStderr(), question) }
+		if p.WithData {
+			p.SudoPassword = func(ctx context.Context, prompt string) string { return askPassword(ctx, in, c.ErrOrStderr(), prompt) }
+		}
+	}
+	if p.yes {
+		p.Confirm = func(context.Context, string) bool { return true }
 	}
 	return p.Options
+}
+
+// askPassword returns "" after an interruption, and turns the terminal's echo on again.
+func askPassword(ctx context.Context, in *os.File, out io.Writer, prompt string) string {
+	fd := int(in.Fd())
+	if state, err := term.GetState(fd); err == nil {
+		defer func() { _ = term.Restore(fd, state) }()
+	}
+	fmt.Fprint(out, prompt)
+	defer fmt.Fprintln(out)
+	typed := make(chan []byte, 1)
+	go func() { text, _ := term.ReadPassword(fd); typed <- text }()
+	select {
+	case <-ctx.Done():
+		return ""
+	case text := <-typed:
+		return string(text)
+	}
 }
 
 // askYesOrNo has no default, because the user may have pressed Enter during the long wait before it.

@@ -22,6 +22,7 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/node"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/ocf"
 	"tandem/internal/cluster/uplink"
 	"tandem/internal/host"
 	"tandem/internal/host/kvm"
@@ -87,6 +88,7 @@ func nodeCommand() *cobra.Command {
 	f.DurationVar(&opt.LAN.Timeout, "lan-timeout", uplink.DefaultTimeout, "how long the LAN may be silent before VMs move to a host that reaches it; at least 3s")
 	f.BoolVar(&opt.NoTestFrames, "no-test-frames", false, "send no test frames through the VMs' taps, for switch ports that limit the number of MAC addresses")
 	addSecondAddress(f, &opt)
+	f.StringVar(&opt.AddressAgents, "address-agents", ocf.DefaultPrograms, "directory of the programs that tandem address set may choose")
 	f.StringVar(&memory, "memory", "", "memory available to VMs; default: all but 1G")
 	f.IntVar(&opt.CPUs, "cpus", 0, "CPUs available to VMs, each of which takes four vCPUs; default: all of this host's")
 	f.StringVar(&opt.User, "user", local.DefaultUser, "user that VM processes run as, if the daemon runs as root and the user exists; empty for root")

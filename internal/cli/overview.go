@@ -33,9 +33,10 @@ func (l level) MarshalText() ([]byte, error) { return []byte(strings.ToLower(l.S
 
 // overview is the state of the whole cluster.
 type overview struct {
-	Level   level         `json:"level"`
-	Summary string        `json:"summary"`
-	Items   []overviewRow `json:"items"` // the worst first
+	Level   level          `json:"level"`
+	Summary string         `json:"summary"`
+	Advice  *client.Advice `json:"advice,omitempty"`
+	Items   []overviewRow  `json:"items"` // the worst first
 }
 
 // overviewRow is a VM or a component. Its level is that of its conditions.
@@ -48,6 +49,15 @@ type overviewRow struct {
 	Conditions client.Conditions `json:"conditions,omitempty"`
 
 	place string // shown instead of Detail, which the conditions repeat
+}
+
+// summary is the row's part of the first line. The state does not tell of writes that are missing.
+func (r overviewRow) summary() string {
+	text := client.Subject(r.Kind, r.Name) + " is " + r.State
+	if r.Conditions.Unmuted().Has(condition.DiskSetAside) {
+		text += " (a disk with other writes was set aside)"
+	}
+	return text
 }
 
 func statusCommand() *cobra.Command {
@@ -69,6 +79,9 @@ func statusCommand() *cobra.Command {
 // startWait is how long tandem status waits for a daemon that has just started.
 const startWait = 5 * time.Second
 
+// withoutQuorum are the conditions that a daemon reports by itself, and that explain why it can't list the VMs.
+var withoutQuorum = []client.ConditionKind{condition.Removed, condition.SplitBrain, condition.Fenced, condition.FenceUnconfirmed}
+
 func askOverview(ctx context.Context, daemon *client.Client) overview {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -81,24 +94,27 @@ func askOverview(ctx context.Context, daemon *client.Client) overview {
 		err = errors.New("this host's daemon has just started, and has not reached etcd yet: ask again in a few seconds")
 	}
 	if err == nil && info.Name == "" {
-		err = errors.New("this host is not in a cluster: run tandem cluster init or tandem cluster join")
+		err = errors.New("this host is not in a cluster: run tandem cluster init or tandem cluster join; after init, tandem cluster recover brings the VMs of a lost cluster back")
 	}
 	if err != nil {
 		return overview{Level: levelUnknown, Summary: err.Error(), Items: []overviewRow{}}
 	}
 	vms, err := daemon.VMs(ctx)
 	if err != nil {
-		info.Trouble, info.Conditions = client.Joined(err.Error(), "only copies on this host are shown"), nil
+		if info.Trouble = client.Joined(err.Error(), "only copies on this host are shown"); !info.Conditions.Has(withoutQuorum...) {
+			info.Conditions = nil
+		}
 		vms, _ = daemon.Here(ctx) // the result is critical in any case
 	}
 	return overviewOf(info, vms)
 }
 
 func overviewOf(info client.Info, vms []client.VMInfo) overview {
-	o := overview{Items: []overviewRow{}}
+	o := overview{Advice: info.Advice, Items: []overviewRow{}}
 	for _, v := range vms {
 		o.Items = append(o.Items, vmRow(v))
 	}
+	down := o.markDown(vms)
 	o.Items = append(o.Items, clusterRows(info)...)
 	slices.SortStableFunc(o.Items, func(a, b overviewRow) int { return cmp.Compare(b.Level, a.Level) })
 	var wrong []string
@@ -106,8 +122,8 @@ func overviewOf(info client.Info, vms []client.VMInfo) overview {
 	for _, row := range o.Items {
 		o.Level = max(o.Level, row.Level)
 		muted += len(row.Conditions) - len(row.Conditions.Unmuted())
-		if row.Level != levelOK {
-			wrong = append(wrong, client.Subject(row.Kind, row.Name)+" is "+row.State)
+		if row.Level != levelOK && (!down || row.Kind == "VM") { // the causes follow below
+			wrong = append(wrong, row.summary())
 		}
 	}
 	if most := 3; len(wrong) > most {
@@ -118,6 +134,19 @@ func overviewOf(info client.Info, vms []client.VMInfo) overview {
 		o.Summary += fmt.Sprintf(" (%d muted)", muted)
 	}
 	return o
+}
+
+// markDown shows the VMs as down that a host without a quorum knows to be, and reports whether any VM is down.
+func (o *overview) markDown(shown []client.VMInfo) bool {
+	for _, vm := range cmp.Or(o.Advice, &client.Advice{}).Down {
+		switch at := slices.IndexFunc(shown, func(v client.VMInfo) bool { return v.Name == vm }); {
+		case at < 0:
+			o.Items = append(o.Items, overviewRow{Level: level(client.SeverityCritical), Kind: "VM", Name: vm, State: client.Down, Detail: "no copy runs on this host", place: "no copy runs on this host"})
+		case shown[at].Conditions.Has(condition.WaitsForEtcd), o.Items[at].Level == level(client.SeverityCritical):
+			o.Items[at].Level, o.Items[at].State = level(client.SeverityCritical), client.Down
+		}
+	}
+	return slices.ContainsFunc(o.Items, func(row overviewRow) bool { return row.State == client.Down && row.Level != levelOK })
 }
 
 // clusterRows has a row for each component, and one for what is about none.
@@ -142,7 +171,12 @@ func clusterRows(info client.Info) (rows []overviewRow) {
 	}
 	if len(left) > 0 {
 		row := overviewRow{Level: level(left.Level()), Kind: "cluster", State: client.Up, Conditions: left}
-		if row.Level != levelOK {
+		switch {
+		case left.Has(condition.Removed):
+			row.Kind, row.Name, row.State = client.KindHost, info.Name, "no longer in the cluster"
+		case left.Has(condition.SplitBrain):
+			row.State = "split in two"
+		case row.Level != levelOK:
 			row.State = "at risk"
 		}
 		rows = append(rows, row)
@@ -172,7 +206,7 @@ func stateOf(v client.VMInfo, list client.Conditions) string {
 	switch {
 	case v.Template:
 		return "a template"
-	case !v.Power || v.Off():
+	case !v.Power || v.Off() && !list.Has(condition.NotRunning):
 		return "off"
 	case guest.Verdict == client.No:
 		return client.Down
@@ -206,6 +240,9 @@ const screenRows = 20
 
 func (o overview) describe(w io.Writer, all bool) {
 	fmt.Fprintf(w, "%s: %s\n", o.Level, o.Summary)
+	if o.Advice != nil && o.Level != levelOK {
+		fmt.Fprintln(w, o.Advice)
+	}
 	var shown []overviewRow
 	nameWidth, stateWidth := 0, 0
 	for at, row := range o.Items {

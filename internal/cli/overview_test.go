@@ -35,6 +35,17 @@ func TestOverview(t *testing.T) {
 	}
 }
 
+// Without a quorum, the first line names only the VMs that are down, and the second has the command.
+func TestOverviewInAnEmergency(t *testing.T) {
+	advice := &client.Advice{Down: []string{"db", "web"}, Text: "There is no answer from a. Run", Command: "tandem cluster dead a"}
+	waiting := client.VMInfo{VM: client.VM{Name: "web", Power: true, FT: true}, Status: "not protected", Conditions: condition.List("web", []condition.Finding{{Kind: condition.WaitsForEtcd}})}
+	var out strings.Builder
+	overviewOf(client.Info{Trouble: "etcd does not answer", Advice: advice}, []client.VMInfo{waiting}).describe(&out, false)
+	if want := "CRITICAL: VM web is down, VM db is down\nThere is no answer from a. Run: tandem cluster dead a\n"; !strings.HasPrefix(out.String(), want) {
+		t.Errorf("got:\n%s", &out)
+	}
+}
+
 // The exit status is that of the worst condition that is not muted. Each condition is shown with its remedy, in lines that fit a terminal.
 func TestOverviewOfConditions(t *testing.T) {
 	for _, m := range condition.Table {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -80,7 +81,8 @@ func clusterPrepareReboot() *cobra.Command {
 		})
 	c.Long = "The systemd units run this by themselves when the machine shuts down. A VM that no other host can take\n" +
 		"is shut down cleanly, and starts again when this host is back. For 15 minutes, the machine's absence\n" +
-		"causes no notification.\n\n" +
+		"causes no notification. The command also waits up to --move-timeout for routed addresses to follow their\n" +
+		"VMs, and fails if one has not.\n\n" +
 		"If you change your mind, run tandem cluster restore with this host's name."
 	c.Example = "  tandem cluster prepare-reboot --move-timeout 10m"
 	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, guestTimeoutHelp)
@@ -110,6 +112,9 @@ func printOutcomes(w io.Writer, a *asks, list []client.VMOutcome) error {
 	})
 	if err == nil && len(failed) > 0 {
 		return fmt.Errorf("%s did not shut down in time: give a longer --timeout, or check that the guest reacts to tandem shutdown", strings.Join(failed, " and "))
+	}
+	if at := slices.IndexFunc(list, func(o client.VMOutcome) bool { return o.Outcome == client.AddressStays }); err == nil && at >= 0 {
+		return fmt.Errorf("the clients of %s may still need this host: leave it on until tandem address list shows the address at the primary's server", list[at].VM)
 	}
 	return err
 }

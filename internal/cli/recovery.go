@@ -7,10 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"tandem/client"
 )
@@ -21,39 +24,122 @@ import (
 const mostDead = 16
 
 func clusterDead() *cobra.Command {
-	var yes bool
+	var q client.DeadRequest
 	c := asking("dead NODE [NODE...]", "Confirm that unreachable machines are off, so that their VMs continue elsewhere", 1, mostDead, "the name of a node",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			answer, err := a.client().Continue(ctx, client.ContinueRequest{Off: list, AcceptRisk: yes})
-			if errors.Is(err, client.ErrOlder) || err == nil && answer.Quorum {
-				return declareDead(ctx, a.client(), list)
+			q.Off = list
+			if !q.AcceptRisk && !q.DryRun {
+				switch err := askBeforeDead(ctx, c, a, &q); {
+				case errors.Is(err, client.ErrOlder):
+				case err != nil:
+					return err
+				}
 			}
-			if err != nil {
+			answer, err := a.client().Dead(ctx, q)
+			if errors.Is(err, client.ErrOlder) && !q.DryRun && !q.FromStale {
+				if answer.Continued, err = a.client().Continue(ctx, client.ContinueRequest{Off: list, AcceptRisk: q.AcceptRisk}); errors.Is(err, client.ErrOlder) || err == nil && answer.Quorum {
+					return declareDead(ctx, a.client(), list)
+				}
+			}
+			if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+				return errors.New("the daemon has ended before it answered: when it is back, run the same command again, which finishes what is left")
+			} else if err != nil {
 				return err
 			}
-			return a.print(c.OutOrStdout(), answer, func(w io.Writer) {
-				if rest := answer.Unconfirmed; len(rest) > 0 {
-					fmt.Fprintf(w, "This host is still waiting for %s. To continue alone, confirm that too within ten minutes: tandem cluster dead %s --yes\n",
-						strings.Join(rest, " and "), strings.Join(rest, " "))
-					return
-				}
-				fmt.Fprintln(w, "This host continues alone. The other machines rejoin by themselves, but switch them on only while they can reach this host.")
-				for _, c := range answer.Stale {
-					fmt.Fprintf(w, "%s was not waiting here, so its disks may be stale: they were last written at %s. Bring its other server back, or run 'tandem start %s --from-stale %s'.\n",
-						c.VM, c.Written.Local().Format(time.DateTime+" MST"), c.VM, c.Host)
-				}
-			})
+			return printDead(c.OutOrStdout(), a, q, answer)
 		})
-	c.Long = "While etcd has a quorum, the VMs of a dead host restart elsewhere at once.\n\n" +
-		"Without a quorum, run the command on the last server, name every machine that is lost, and add --yes.\n" +
-		"That server then continues alone, and VMs that were waiting continue without a reboot. Make sure that\n" +
-		"the machines are really off: if they are only unreachable, VMs run twice and writes are lost.\n\n" +
-		"A VM with replicated disks that was not waiting on that server needs the other server back, or\n" +
-		"tandem start --from-stale, because the other server may have written to it for longer."
-	c.Example = "  tandem cluster dead b\n  tandem cluster dead b w --yes"
-	c.Flags().BoolVar(&yes, "yes", false, "let this host continue alone if etcd has no quorum, or the lost server holds the tie-breaker")
-	c.Flags().BoolVar(&yes, "force", false, "the same as --yes")
+	c.Long = "This is the one command for an emergency. Run it on any server that is left, and name every machine that is\n" +
+		"lost. It shows for each VM what would continue and what could be lost, asks once, and then does all the steps.\n" +
+		"Make sure that the machines are really off: if they are only unreachable, VMs run twice and writes are lost.\n\n" +
+		"VMs that were waiting continue without a reboot. A VM with replicated disks that was not waiting can only boot\n" +
+		"from a copy that may be stale. Without a terminal, --yes leaves such a VM off unless you add --from-stale.\n\n" +
+		"The manual's page guide/emergency has the whole procedure."
+	c.Example = "  tandem cluster dead b\n  tandem cluster dead b w --dry-run\n  tandem cluster dead b w --yes --from-stale"
+	c.Flags().BoolVar(&q.AcceptRisk, "yes", false, "do not ask: the machines are really off")
+	c.Flags().BoolVar(&q.AcceptRisk, "force", false, "the same as --yes")
+	c.Flags().BoolVar(&q.FromStale, "from-stale", false, "also boot the VMs whose disks may lack the latest writes")
+	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "only show what would happen")
 	return c
+}
+
+func isStale(f client.Forecast) bool { return f.Fate == client.FateStale }
+
+// askBeforeDead shows the forecast if anything is at risk. It completes the request if the operator agrees.
+func askBeforeDead(ctx context.Context, c *cobra.Command, a *asks, q *client.DeadRequest) error {
+	in, _ := c.InOrStdin().(*os.File)
+	asks := in != nil && term.IsTerminal(int(in.Fd()))
+	plan, err := a.client().Dead(ctx, client.DeadRequest{Off: q.Off, DryRun: true, FromStale: asks || q.FromStale})
+	if err != nil || plan.Risk == "" {
+		return err
+	}
+	w, off := c.ErrOrStderr(), slices.Concat(q.Off, plan.Unconfirmed)
+	printForecasts(w, plan.VMs)
+	if !asks {
+		again := "tandem cluster dead " + strings.Join(off, " ") + " --yes"
+		if slices.ContainsFunc(plan.VMs, isStale) {
+			again += " --from-stale"
+		}
+		return fmt.Errorf("%s, then run: %s", plan.Risk, again)
+	}
+	fmt.Fprintln(w, plan.Risk+".")
+	if !askYesOrNo(ctx, in, w, "Do you confirm that "+strings.Join(off, " and ")+" will stay off until you have finished, and accept this?") {
+		return errors.New("nothing was changed")
+	}
+	for _, f := range plan.VMs { // a VM that was shown as continuing must not boot from a stale copy instead
+		if isStale(f) {
+			q.StaleVMs = append(q.StaleVMs, f.VM)
+		}
+	}
+	q.Off, q.AcceptRisk, q.FromStale = off, true, len(q.StaleVMs) > 0
+	return nil
+}
+
+func printForecasts(w io.Writer, list []client.Forecast) {
+	for _, f := range list {
+		fmt.Fprintf(w, "%s %s.\n", f.VM, f.Text)
+	}
+}
+
+// printDead fails if a VM that should have been started stays off.
+func printDead(w io.Writer, a *asks, q client.DeadRequest, answer client.Rescue) error {
+	err := a.print(w, answer, func(w io.Writer) {
+		rest := answer.Unconfirmed
+		switch {
+		case q.DryRun:
+			printForecasts(w, answer.VMs)
+			if len(rest) > 0 {
+				fmt.Fprintf(w, "There is no answer from %s either, so name that too.\n", strings.Join(rest, " and "))
+			}
+			fmt.Fprintln(w, "Nothing was changed.")
+			return
+		case len(rest) > 0:
+			fmt.Fprintf(w, "This host is still waiting for %s. To continue alone, confirm that too within ten minutes: tandem cluster dead %s --yes\n",
+				strings.Join(rest, " and "), strings.Join(rest, " "))
+			return
+		case !answer.Quorum:
+			fmt.Fprintln(w, "This host continues alone. The other machines rejoin by themselves, but switch them on only while they can reach this host.")
+		}
+		if q.FromStale {
+			printForecasts(w, answer.VMs)
+			return
+		}
+		printForecasts(w, slices.DeleteFunc(slices.Clone(answer.VMs), isStale))
+		for _, f := range answer.VMs {
+			if isStale(f) {
+				fmt.Fprintf(w, "%s stays off. It %s. Bring its other server back, or run 'tandem start %[1]s --from-stale %[3]s --yes'.\n", f.VM, f.Text, f.Host)
+			}
+		}
+		if answer.VMs == nil { // from an older daemon
+			for _, c := range answer.Stale {
+				fmt.Fprintf(w, "%s was not waiting here, so its disks may be stale: they were last written at %s. Bring its other server back, or run 'tandem start %s --from-stale %s'.\n",
+					c.VM, c.Written.Local().Format(time.DateTime+" MST"), c.VM, c.Host)
+			}
+		}
+	})
+	if err == nil && q.FromStale && !q.DryRun && slices.ContainsFunc(answer.VMs, func(f client.Forecast) bool { return f.Fate == client.FateWaits }) {
+		err = errors.New("not all VMs continue: see above")
+	}
+	return err
 }
 
 func declareDead(ctx context.Context, daemon *client.Client, hosts []string) error {

@@ -56,7 +56,7 @@ func sshCommand() *cobra.Command {
 	f.StringVarP(&s.user, "user", "l", "root", "user to log in as")
 	f.StringVarP(&s.identity, "identity", "i", "", "private key file; default: chosen by ssh")
 	f.Uint16VarP(&s.port, "port", "p", assemble.SshPort, "port of the guest's SSH server")
-	f.StringVar(&s.address, "address", "", "IPv4 address of the guest; default: the address that it was seen using")
+	f.StringVar(&s.address, "address", "", "IP address of the guest; default: that of its routed card, or the address that it was seen using")
 	f.BoolVar(&s.stdio, "stdio", false, "only connect standard input and output to the port, for use as ssh's ProxyCommand")
 	f.BoolVar(&s.dry, "dry-run", false, "print the ssh command that would be run")
 	return c
@@ -189,16 +189,20 @@ func (s *shell) remote(v client.VMInfo) (*guest, error) {
 	g := &guest{name: v.Name, alias: fmt.Sprintf("%s-%x.tandem", v.Name, v.Made.Unix())} // its disk has the keys
 	network := vmspec.FirstNetwork(v.Spec)
 	address, isSwitch := strings.CutPrefix(network, "switch:")
-	if !isSwitch && !strings.HasPrefix(network, "tap:") {
-		return nil, fmt.Errorf("%s has no network: use tandem console %s, or create the VM again with --network", v.Name, v.Name)
+	seen := v.Address
+	card, routed := vmspec.Route(v.Spec)
+	if routed {
+		seen, isSwitch = card.Addresses[0].String(), false
+	} else if !isSwitch && !strings.HasPrefix(network, "tap:") {
+		return nil, fmt.Errorf("%s has no network: use tandem console %s, or shut it down and give it one with tandem set --network", v.Name, v.Name)
 	}
-	text := cmp.Or(s.address, v.Address)
+	text := cmp.Or(s.address, seen)
 	if text == "" {
 		return nil, fmt.Errorf("no IPv4 address of %s is known yet: if the guest has booted, check its network with tandem console %s, or give --address", v.Name, v.Name)
 	}
 	ip, err := netip.ParseAddr(text)
-	if err != nil || !ip.Is4() {
-		return nil, usageError{fmt.Errorf("--address %s: give an IPv4 address", text)}
+	if err != nil || !ip.Is4() && !card.Has(ip) {
+		return nil, usageError{fmt.Errorf("--address %s: give an IPv4 address, or an address of the VM's routed card", text)}
 	}
 	to := netip.AddrPortFrom(ip, s.port)
 	g.dial = func(ctx context.Context) (net.Conn, error) {

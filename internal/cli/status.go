@@ -34,7 +34,7 @@ func listCommand() *cobra.Command {
 			err := a.print(c.OutOrStdout(), list, func(w io.Writer) {
 				fmt.Fprintln(w, "NAME\tSTATUS\tPRIMARY\tBACKUP\tCPUS\tMEMORY\tADDRESS\tHEALTH\t")
 				for _, v := range list {
-					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t\n", v.Name, statusOf(v), where(v.Primary), backupsOf(v, where), v.Spec.CPUs, size(v.Spec.Memory), cmp.Or(v.Address, "-"), healthSummary(v))
+					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t\n", v.Name, statusOf(v), where(v.Primary), backupsOf(v, where), v.Spec.CPUs, size(v.Spec.Memory), guestAddress(v), healthSummary(v))
 				}
 			})
 			return errors.Join(lost, err)
@@ -86,7 +86,7 @@ func infoCommand() *cobra.Command {
 				}
 				fmt.Fprintf(w, "CPUs\t%d\nmemory\t%s\nimage\t%s\nkernel\t%s\n", v.Spec.CPUs, memory, v.Spec.Image, v.Spec.Kernel)
 				printCards(w, v.Name, v.Spec)
-				fmt.Fprintf(w, "address\t%s\n", cmp.Or(v.Address, "-"))
+				fmt.Fprintf(w, "address\t%s\n", guestAddress(v))
 				printGuestInfo(w, v.Agent)
 				if r := v.Running; r != nil {
 					fmt.Fprintf(w, "until it starts again\t%s, %s\n", cpusOf(r.CPUs), size(r.Memory))
@@ -190,4 +190,14 @@ func awaitProtection(ctx context.Context, a *asks, vm string, most time.Duration
 		case <-after():
 		}
 	}
+}
+
+// guestAddress returns the addresses of a VM's routed card, or else the one that its guest was seen to use.
+func guestAddress(v client.VMInfo) string {
+	var list []string
+	card, _ := vmspec.Route(v.Spec)
+	for _, ip := range card.Addresses {
+		list = append(list, ip.String())
+	}
+	return cmp.Or(strings.Join(list, ","), v.Address, "-")
 }

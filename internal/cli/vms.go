@@ -52,7 +52,7 @@ func vmCommands() []*cobra.Command {
 			"until it has a new backup.", "primary"),
 		atOnce("reset", "Reset a VM immediately, like pressing its reset button"),
 		shutdownCommand(), memoryCommand(),
-		consoleCommand(), screenCommand(), screenshotCommand(), sendKeysCommand(), sshCommand(), statusCommand(), muteCommand(), unmuteCommand(), secretCommand(), explainCommand(), manualCommand(), listCommand(), infoCommand(), eventsCommand(), auditCommand(), fenceCommand(), ft}
+		consoleCommand(), screenCommand(), screenshotCommand(), sendKeysCommand(), sshCommand(), statusCommand(), muteCommand(), unmuteCommand(), secretCommand(), explainCommand(), manualCommand(), listCommand(), infoCommand(), eventsCommand(), auditCommand(), fenceCommand(), addressCommand(), ft}
 }
 
 func createCommand() *cobra.Command {

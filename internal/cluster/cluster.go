@@ -100,7 +100,8 @@ const (
 
 // Policy is what holds for the whole cluster.
 type Policy struct {
-	Overhead      int64 // bytes that a copy needs beside the guest's memory
+	Overhead      int64 // bytes that a copy needs at least beside the guest's memory
+	Growth        int64 // bytes that it may come to use beyond those: see Reserve
 	SpareSpace    int64 // bytes of disk space that a new copy of replicated disks must leave free
 	CPUFactor     int   // CPUs of copies per CPU of a host
 	ClonesPerHost int   // clones that a host takes part in at once, as source or target
@@ -112,8 +113,15 @@ type Policy struct {
 
 // DefaultPolicy is a policy for ticks of a second.
 func DefaultPolicy() Policy {
-	return Policy{Overhead: 128 << 20, SpareSpace: 256 << 20, CPUFactor: 4, ClonesPerHost: 2, Backoff: 5, MaxBackoff: 300, RestartAfter: 30, Settle: 60}
+	return Policy{Overhead: 128 << 20, Growth: 320 << 20, SpareSpace: 256 << 20, CPUFactor: 4, ClonesPerHost: 2, Backoff: 5, MaxBackoff: 300, RestartAfter: 30, Settle: 60}
 }
+
+// Reserve returns the bytes that a copy may use in all. Its translated code and its TLBs grow with the guest, up to a limit.
+// A new VM starts only if its guest and its Overhead fit beside the Reserve of all other copies. For one that has run
+// before, those count with their Overhead too, because it is better to run short of memory than not at all.
+func (p Policy) Reserve(guest int64) int64 { return guest + p.Overhead + p.growth(guest) }
+
+func (p Policy) growth(guest int64) int64 { return min(guest, p.Growth) }
 
 // Desired is what operators asked for.
 type Desired struct {
@@ -243,6 +251,7 @@ type Instance struct {
 	Doing    Kind // under way at the owner without showing in a copy: SwapRoles, StopBackup, PowerOff, Delete; cleared when its node restarts
 	Progress int  // of the copy being made, per mille
 
+	New     bool // it has never run: see Policy.Reserve
 	Started Tick // when it was last started
 	Answers bool // its guest has booted far enough for others that depend on it
 
@@ -304,6 +313,8 @@ func valid(d Desired, o Observed) error {
 
 func (p Policy) valid() error {
 	switch {
+	case p.Growth < 0 || p.Growth > MaxBytes:
+		return fmt.Errorf("growth of %d bytes: use 0 to %d", p.Growth, int64(MaxBytes))
 	case p.Overhead < 0 || p.Overhead > MaxBytes:
 		return fmt.Errorf("overhead of %d bytes: use 0 to %d", p.Overhead, int64(MaxBytes))
 	case p.CPUFactor < 1 || p.CPUFactor > MaxCPUs:

@@ -13,7 +13,8 @@ type site struct {
 	*Host
 	barred  Constraint // why nothing may be placed on it
 	domain  int
-	memory  int64 // bytes left to place
+	memory  int64 // bytes left to place, while no copy has grown
+	growth  int64 // bytes by which its copies may grow
 	cpus    int64 // CPUs left to place
 	space   int64 // bytes left for replicated disks
 	over    int64 // bytes that its copies, less those on their way out, need beyond its memory
@@ -22,6 +23,9 @@ type site struct {
 	version Version // to boot VMs with
 	common  bool    // which as many hosts can run as any other
 }
+
+// room returns the bytes that are left when all copies have grown.
+func (s *site) room() int64 { return s.memory - s.growth }
 
 // set is a set of host indices.
 type set []uint64
@@ -144,8 +148,8 @@ func (p *planner) sink(i int) {
 // roomier orders hosts by what is left, and equal ones by name.
 func (p *planner) roomier(i, j int) bool {
 	a, b := &p.sites[i], &p.sites[j]
-	if a.memory != b.memory {
-		return a.memory > b.memory
+	if a.room() != b.room() {
+		return a.room() > b.room()
 	}
 	return a.cpus > b.cpus || a.cpus == b.cpus && i < j
 }
@@ -170,7 +174,7 @@ func (p *planner) check(a *ask, i int) Constraint {
 		return SameDomain
 	case (a.beside == none || a.repair == GroupShared) && v.meets(i, false):
 		return SameGroup
-	case s.memory < a.size.Memory+p.policy.Overhead:
+	case s.memory < a.size.Memory+p.policy.Overhead, v.in.New && s.room() < a.size.Memory+p.policy.Overhead:
 		return NoMemory
 	case s.cpus < int64(a.size.CPUs):
 		return NoCPU
@@ -250,6 +254,7 @@ func (p *planner) take(a *ask, i int) {
 func (p *planner) reserve(i int, size Size) {
 	s := &p.sites[i]
 	s.memory -= size.Memory + p.policy.Overhead
+	s.growth += p.policy.growth(size.Memory)
 	s.cpus -= int64(size.CPUs)
 }
 

@@ -121,7 +121,7 @@ func Plan(d Desired, o Observed) (Decision, error) {
 	}
 	p.keepOrder()
 	for i := range hosts {
-		hosts[i].Memory = p.sites[i].memory
+		hosts[i].Memory = max(p.sites[i].room(), min(p.sites[i].memory, 0))
 	}
 	return Decision{p.actions, p.status, hosts}, nil
 }
@@ -221,7 +221,7 @@ func (p *planner) addVMs(want []VM, in []Instance) error {
 			return fmt.Errorf("cluster: VM %q was observed twice", o[i].VM)
 		}
 	}
-	never := &Instance{}
+	never := &Instance{New: true}
 	p.vms = make([]vm, 0, len(w)+len(o))
 	for len(w)+len(o) > 0 {
 		c := -1

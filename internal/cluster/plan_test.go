@@ -128,9 +128,11 @@ func TestPlan(t *testing.T) {
 			s.Desired.VMs[0].Labels = []string{"disk=ssd", "zone=1"}
 			s.host("a-1").Labels = []string{"zone=1", "disk=ssd"}
 			s.host("b-2").Labels = []string{"disk=ssd"}
-		}, "not protected: needs backup; no host is suitable: b-2 lacks a required label (like 1 more)"},
+		}, "not protected: needs backup; no host is suitable: b-2 lacks something that the VM needs (like 1 more)"},
 		{"memory counts the overhead", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").Free = 4 * gib },
 			"not protected: needs backup; no host is suitable: b-2 has too little memory"},
+		{"a new VM's own growth does not keep it from starting", hosts("a"), Instance{VM: "db", New: true}, func(s *scene) { s.host("a-1").Free = 4*gib + 128<<20 },
+			"start primary db epoch 0 revision 7 by a-1 to a-1: asked for"},
 		{"CPUs", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").CPUs = 0 },
 			"not protected: needs backup; no host is suitable: b-2 has too few CPUs"},
 		{"cordoned, suspect, down", hosts("a", "b", "c", "d"), running("db", "a-1", ""), func(s *scene) {

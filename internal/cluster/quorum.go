@@ -12,6 +12,7 @@ type Member struct {
 	Votes     bool
 	Answers   bool // its machine accepts connections to it
 	Confirmed bool // an operator has confirmed that its machine is off
+	Excluded  bool // its machine is up, but has lost this member's log or can't talk to this host's
 }
 
 // Alone says whether a host may continue without the other members.
@@ -23,26 +24,24 @@ const (
 	AloneUnconfirmed       // the named members are silent, and may still be running
 	AloneAnswers           // the named member was confirmed to be off, but answers
 	AloneNeedless          // a majority of the voters answers, and will elect a leader
-	AloneHasNoVote         // this host's member cannot become the only voter
 )
 
 // MayContinue decides whether the member self may become etcd's only voter. Silence proves nothing:
 // the others may have a quorum behind a broken link. So an operator must vouch for each silent member.
 func MayContinue(self string, members []Member) (verdict Alone, names []string) {
-	voters, heard, votes := 0, 0, false
+	voters, heard := 0, 0
 	for _, m := range members {
 		here := m.Name == self
 		switch {
 		case here:
-			votes = m.Votes
 		case m.Answers && m.Confirmed:
 			return AloneAnswers, []string{m.Name}
-		case !m.Answers && !m.Confirmed:
+		case !m.Answers && !m.Confirmed && !m.Excluded:
 			names = append(names, m.Name)
 		}
 		if m.Votes {
 			voters++
-			if here || m.Answers {
+			if (here || m.Answers) && !m.Excluded {
 				heard++
 			}
 		}
@@ -50,8 +49,6 @@ func MayContinue(self string, members []Member) (verdict Alone, names []string) 
 	switch {
 	case heard > voters/2:
 		return AloneNeedless, nil
-	case !votes:
-		return AloneHasNoVote, nil
 	case len(names) > 0:
 		return AloneUnconfirmed, names
 	}

@@ -23,12 +23,12 @@ func TestMayContinue(t *testing.T) {
 		{"a b w", "", "w", "b", AloneNeedless, ""},
 		{"a b c v w", "", "b", "c v w", AloneAllowed, ""},
 		{"a b v w", "", "b", "v w", AloneAllowed, ""},
-		{"b", "a", "", "b", AloneHasNoVote, ""},
+		{"b", "a", "", "b", AloneAllowed, ""},
 	} {
 		var members []Member
 		for _, name := range strings.Fields(c.voters + " " + c.spares) {
 			in := func(list string) bool { return slices.Contains(strings.Fields(list), name) }
-			members = append(members, Member{name, in(c.voters), in(c.answer), in(c.confirmed)})
+			members = append(members, Member{Name: name, Votes: in(c.voters), Answers: in(c.answer), Confirmed: in(c.confirmed)})
 		}
 		if got, names := MayContinue("a", members); got != c.want || strings.Join(names, " ") != c.names {
 			t.Errorf("%+v: verdict %d for %v", c, got, names)

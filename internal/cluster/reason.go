@@ -102,7 +102,7 @@ var constraintNames = [constraints]string{
 	HostCordoned:   "is cordoned",
 	HasCopy:        "has a copy of the VM already",
 	WrongVersion:   "lacks the VM's machine version",
-	NoLabel:        "lacks a required label",
+	NoLabel:        "lacks something that the VM needs",
 	Unfit:          "lacks the VM's network or storage",
 	NoDisk:         "lacks a current copy of the VM's disks",
 	SameDomain:     "is in the failure domain of the other copy",

@@ -65,9 +65,8 @@ func TestIdleLoopHelps(t *testing.T) {
 		}
 		var loop atomic.Int64
 		var helped atomic.Bool
-		remove := w.offload.Add(func() bool {
+		remove := w.offload.Add(func() {
 			helped.CompareAndSwap(false, int64(unix.Gettid()) == loop.Load())
-			return false
 		})
 		w.offload.Activate(active)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -6,13 +6,12 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash"
 	"io"
 	"os"
 
-	"golang.org/x/sys/unix"
+	"tandem/internal/base/sparse"
 )
 
 // An image's disk travels between hosts as a stream of extents in ascending order. What lies
@@ -44,7 +43,7 @@ func SendDisk(w io.Writer, disk *os.File, from, size uint64) error {
 	}
 	block, zeros := make([]byte, maxExtent), make([]byte, maxExtent)
 	silent := 0
-	for off := NextData(disk, from, size); off < size; {
+	for off := sparse.Start(disk, from, size); off < size; {
 		b := block[:min(maxExtent, size-off)]
 		if _, err := disk.ReadAt(b, int64(off)); err != nil {
 			return err
@@ -59,21 +58,9 @@ func SendDisk(w io.Writer, disk *os.File, from, size uint64) error {
 			}
 			silent = 0
 		}
-		off = NextData(disk, off+uint64(len(b)), size)
+		off = sparse.Start(disk, off+uint64(len(b)), size)
 	}
 	return send(size, nil)
-}
-
-// NextData returns the first offset from off on that is not in a hole of the file.
-func NextData(f *os.File, off, size uint64) uint64 {
-	at, err := f.Seek(int64(off), unix.SEEK_DATA)
-	switch {
-	case errors.Is(err, unix.ENXIO):
-		return size
-	case err != nil: // the file system does not report holes
-		return off
-	}
-	return uint64(at)
 }
 
 // DiskReceiver reads a disk from its stream, front to back.
@@ -151,13 +138,11 @@ func (d *DiskReceiver) receive() error {
 // MiB. If there are more than limit, the last one reaches to the end of the disk.
 func DataRanges(disk *os.File, size uint64, limit int) (ranges [][2]uint64) {
 	const unit = 1 << 20
-	for off := NextData(disk, 0, size); off < size; {
-		end := size
-		if hole, err := disk.Seek(int64(off), unix.SEEK_HOLE); err == nil && len(ranges) < limit-1 {
-			end = min(size, (max(uint64(hole), off+1)+unit-1)/unit*unit)
+	for start, end := sparse.Next(disk, 0, size); start < size; start, end = sparse.Next(disk, end, size) {
+		if end = min(size, (end+unit-1)/unit*unit); len(ranges) >= limit-1 {
+			end = size
 		}
-		ranges = append(ranges, [2]uint64{off / unit * unit, end})
-		off = NextData(disk, end, size)
+		ranges = append(ranges, [2]uint64{start / unit * unit, end})
 	}
 	return ranges
 }

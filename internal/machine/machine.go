@@ -220,6 +220,14 @@ func (m *Machine) UseMMU(mmu core.MMU) {
 	}
 }
 
+// OnFlush sets a function that gets the part of each code cache that an x86-64 guest's engine has emptied, so that the host can
+// have that memory. Other engines flush only a full cache, which fills again.
+func (m *Machine) OnFlush(release func(unused []byte)) {
+	if b, ok := m.board.(*pc.Board); ok {
+		b.OnFlush(release)
+	}
+}
+
 // ComputeSize is how much memory for code Compute takes.
 const ComputeSize = pc.ComputeSize
 

@@ -17,7 +17,7 @@ import (
 // Each row in the table of results is a trial of the makefile.
 func TestTrialsExist(t *testing.T) {
 	text, err1 := os.ReadFile("../../" + makefile)
-	page, err2 := os.ReadFile("../../docs/reference/trials.md")
+	page, err2 := os.ReadFile("../../docs/internals/trials.md")
 	trials, err3 := parseTrials(string(text))
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)

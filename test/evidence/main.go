@@ -43,7 +43,7 @@ func run(only string) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	b := &book{trials: trials, dir: "bin/evidence", page: "docs/reference/trials.md"}
+	b := &book{trials: trials, dir: "bin/evidence", page: "docs/internals/trials.md"}
 	if err := errors.Join(os.MkdirAll(b.dir, 0o755), b.writeTable()); err != nil {
 		return err
 	}

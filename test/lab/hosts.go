@@ -45,6 +45,15 @@ func (l *Lab) Equip(network string) {
 	if l.Network = network; network != "none" {
 		l.AllowTaps()
 	}
+	for _, m := range l.Members {
+		l.AddBridge(m, l.Address(m))
+	}
+	l.equipDrives()
+}
+
+// equipDrives is Equip without the bridges.
+func (l *Lab) equipDrives() {
+	l.T.Helper()
 	// Processes in network namespaces have copies of the mounts, which must follow ours.
 	l.Run("mount", "--bind", "--make-shared", l.Dir, l.Dir)
 	l.T.Cleanup(func() {
@@ -54,7 +63,6 @@ func (l *Lab) Equip(network string) {
 		l.Must(unix.Unmount(l.Dir, unix.MNT_DETACH))
 	})
 	for _, m := range l.Members {
-		l.AddBridge(m, l.Address(m))
 		l.Format(m)
 		l.Must(os.Mkdir(l.Path(m, "state"), 0o711))
 		l.PowerOn(m)

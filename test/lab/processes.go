@@ -125,7 +125,7 @@ func (l *Lab) ConfinedProcess(host string, pid int) {
 }
 
 func (l *Lab) Node(host string, more ...string) *exec.Cmd {
-	return l.Start(host, append([]string{"node", "--user", ReplicaUser, "--state", l.Path(host, "state"), "--run", l.Path(host, "run"), "--memory", "1500M",
+	return l.Start(host, append([]string{"node", "--user", ReplicaUser, "--state", l.Path(host, "state"), "--run", l.Path(host, "run"), "--memory", "2500M",
 		"--metrics", "127.0.0.1:9090", "--api", ":7380"}, slices.Concat(l.NodeFlags, more)...)...)
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/sparse"
 	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 	"tandem/internal/host/control"
@@ -100,7 +101,7 @@ func CompareDisks(pathA, pathB string) error {
 		return fmt.Errorf("%s has %d bytes, and %s has %d", pathA, size, pathB, sizeB)
 	}
 	inA, inB := make([]byte, 1<<20), make([]byte, 1<<20)
-	for at := uint64(0); at < size; at = min(image.NextData(a, at, size), image.NextData(b, at, size)) {
+	for at := uint64(0); at < size; at = min(sparse.Start(a, at, size), sparse.Start(b, at, size)) {
 		n := min(uint64(len(inA)), size-at)
 		Must(a.ReadAt(inA[:n], int64(at)))
 		Must(b.ReadAt(inB[:n], int64(at)))

@@ -7,6 +7,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
 	"tandem/internal/cluster/node/system"
@@ -22,6 +23,20 @@ func (d *daemon) RestoreTap(tap.Config) ([]string, error) { return nil, nil }
 func (d *daemon) Open(_ string, overhear func(probe.ARP)) (func(context.Context), error) {
 	d.locked(func() { d.overhear = overhear })
 	return func(context.Context) {}, nil
+}
+
+// Responder is a World in which daemons can send test frames of their own.
+type Responder interface {
+	Responds(to *Machine, machine string) bool
+}
+
+func (d *daemon) Call(_ []probe.LAN, machines []string, _ time.Time) (responded []string) {
+	if w, is := d.world.(Responder); is {
+		d.locked(func() {
+			responded = slices.DeleteFunc(slices.Clone(machines), func(name string) bool { return !w.Responds(d.machine, name) })
+		})
+	}
+	return responded
 }
 
 // Overhear lets a machine's daemon see an ARP packet.
@@ -55,7 +70,8 @@ func (d *daemon) WatchBridge(_ string, cfg uplink.Config) system.BridgeWatch {
 	return &bridgeWatch{daemon: d, timeout: cfg.Timeout}
 }
 
-func (w *bridgeWatch) Close() {}
+func (w *bridgeWatch) Close()              {}
+func (w *bridgeWatch) Answered() time.Time { return w.heard }
 
 func (w *bridgeWatch) Look(now time.Time, _ []netip.Addr, _ []uplink.MAC, _ int) (err error) {
 	w.locked(func() {

@@ -74,6 +74,7 @@ type Machine struct {
 	Witness       bool
 	Off           bool
 	DeadBMC       bool       // its fence device does not answer
+	Device        Device     // how that behaves otherwise
 	Fenced        int        // how often that has switched it off
 	Replicas      []*Replica // that run
 	Stalled       time.Time  // until when they stand still
@@ -128,6 +129,9 @@ func (c *Cluster) Meanwhile(wait func()) {
 
 // Sleep lets the cluster run for some time.
 func (c *Cluster) Sleep(d time.Duration) { c.Meanwhile(func() { time.Sleep(d) }) }
+
+// After calls f with the lock held, after some time.
+func (c *Cluster) After(d time.Duration, f func()) { time.AfterFunc(d, func() { c.locked(f) }) }
 
 func (c *Cluster) locked(f func()) {
 	c.mu.Lock()

@@ -36,8 +36,6 @@ var ofKernelPaths = []mutant{
 		"\t\tw.Flush()\n\t\treturn false\n\tcase t.stores <", "\tcase t.stores <", "./internal/machine/tlb", "TestAliasedTable", ""},
 	{"PC: kernel: a running program counts as torn down", "internal/machine/tlb/set.go",
 		"\ts.present.lostCode = 0\n", "", "./internal/machine/tlb", "TestTeardown", ""},
-	{"PC: kernel: short programs go on getting the host's MMU", "internal/machine/x86/cpu/engine_direct.go",
-		"\ta.gained += steps\n", "", "./internal/machine/x86/cpu", "TestEndedProgram", ""},
 
 	// What each new process costs.
 	{"PC: processes: a page stays writable in an earlier context", "internal/machine/tlb/watch.go",

@@ -128,4 +128,4 @@ var ofPCs = append([]mutant{
 		"&entry64 == 0:", "&entry64 > entry64:", "./internal/image/debian", "TestArchitectureRefusals", ""},
 	{"PC: a VM is placed on a host that does not translate its code", "internal/cluster/observe/observe.go",
 		"slices.Clone(out.Labels), guestLabel(arch))", "slices.Clone(out.Labels))", "./internal/cluster/node/planner", "TestGuestsOfAHost", ""},
-}, slices.Concat(ofKernelPaths, ofKernelMap, ofDirect, ofCliffs)...)
+}, slices.Concat(ofKernelPaths, ofKernelMap, ofDirect, ofCliffs, ofCosts)...)

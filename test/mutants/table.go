@@ -169,4 +169,4 @@ var mutants = append([]mutant{
 		"	if r.at < first || r.at > h.next || r.at == 0 {", "	if r.at = max(r.at, first); r.at > h.next {", "./internal/cluster/api", "TestStream|TestSlowReader", ""},
 	{"API: who may operate may vouch that a host is dead", "internal/cluster/node/hosts/hosts.go",
 		"		if err := api.Need(ctx, client.Admin); err != nil {", "		if err := api.Need(ctx, client.Operate); err != nil {", "./internal/cluster/node", "TestRemote", ""},
-}, slices.Concat(ofPCs, ofDisks, ofFlushes, ofSeveral, ofCommands, ofSickHosts, ofStatus, ofDaemons, ofControllers, ofArchives, ofRecovery, ofTies, ofControls, ofMoments, ofSequences, ofFlags, ofCheckpoints)...)
+}, slices.Concat(ofPCs, ofDisks, ofFlushes, ofSeveral, ofCommands, ofSickHosts, ofStatus, ofDaemons, ofControllers, ofArchives, ofRecovery, ofTies, ofAddresses, ofControls, ofMoments, ofSequences, ofFlags, ofCheckpoints)...)

@@ -48,9 +48,10 @@ func (w *World) VM(size uint64, disk, net event.DeviceID) *VM {
 type Arbiter struct {
 	Down   bool // nobody reaches it
 	Forget int  // one answer in so many is lost, after the claim was entered
-	// Reserved keeps the next epoch for the owner, who needs no answer for it. Behind is then the last record that others know.
+	// Reserved keeps the next epoch for the owner, who gets it through Give. Behind is then the last record that others know.
 	Reserved bool
 	Behind   world.Record
+	given    world.Record
 	record   world.Record
 	w        *World
 }
@@ -63,6 +64,20 @@ func (a *Arbiter) Read() (world.Record, error) {
 		return world.Record{}, errUnreachable
 	}
 	return a.record, nil
+}
+
+// Truth returns the record, whoever can reach it.
+func (a *Arbiter) Truth() world.Record { return a.record }
+
+// Give lets the owner of a reservation win the next epoch, without an answer from the arbiter.
+func (a *Arbiter) Give(r world.Record) {
+	if r == a.given {
+		return
+	}
+	if !a.Reserved || a.record.Epoch+1 != r.Epoch || a.record.Owner != r.Owner {
+		a.w.Breach("%s is given epoch %d, which is not reserved for it", r.Owner, r.Epoch)
+	}
+	a.record, a.given = r, r
 }
 
 // Claim implements world.Arbiter.
@@ -168,9 +183,8 @@ func (s *Site) Claim(epoch event.Epoch, backups ...string) world.Pending[world.V
 	gen := s.mark(epoch)
 	s.v.w.After(way(), func() {
 		o.err = errUnreachable
-		if a := &s.v.Arbiter; a.Reserved && a.Behind.Owner == s.p.Name && a.Behind.Epoch+1 == epoch {
-			a.record = world.NewRecord(epoch, s.p.Name, gen, backups)
-			o.v.Won, o.v.Record, o.err = true, a.record, nil
+		if a := &s.v.Arbiter; a.given.Owner == s.p.Name && a.given.Epoch == epoch {
+			o.v.Won, o.v.Record, o.err = true, a.given, nil
 			s.v.w.Mark("a primary used the tie-breaker")
 		} else if !s.Cut {
 			o.v.Won, o.v.Record, o.err = s.v.Arbiter.Claim(epoch, s.p.Name, gen, backups...)

@@ -39,6 +39,7 @@ func (s *simulation) Tick() {
 	}
 	s.runService()
 	s.runGuest()
+	s.noteArrival()
 	s.watch()
 }
 
@@ -60,6 +61,9 @@ func (s *simulation) Boot(r *machines.Replica) {
 // Describe implements machines.World.
 func (s *simulation) Describe(r *machines.Replica, st *control.Status) {
 	st.Addresses, st.Rehearsal.Taps = s.guest.used, cmp.Or(s.taps[r], st.Rehearsal).Taps
+	if s.site.RoutedCard {
+		st.Rehearsal.Taps, st.Arrivals = nil, s.arrivals(r)
+	}
 	if r.Primary && time.Now().Before(s.diskBack) {
 		st.DiskTrouble, st.TroubleSlot = "it does not answer", 1
 	}

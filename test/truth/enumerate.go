@@ -78,7 +78,7 @@ func sites() (list []Site) {
 				for i, o := range s.options() {
 					*o.set = bits>>i&1 != 0
 				}
-				if !s.Automatic && !s.Fast && !(s.Told && s.Port) && !(s.ProxyARP && s.EVPN) && !(s.ProxyARP && s.Deaf) {
+				if !s.Automatic && !s.Fast && !s.RoutedCard && !(s.Told && s.Port) && !(s.ProxyARP && s.EVPN) && !(s.ProxyARP && s.Deaf) {
 					list = append(list, s)
 				}
 			}

@@ -97,6 +97,9 @@ func (s *simulation) overhear(i int, from registry.Station, broadcast bool) {
 	if s.lan.tag != Untagged {
 		a.LAN.VLAN = VLAN
 	}
+	if s.site.RoutedCard {
+		a.LAN.Bridge, a.Uplink = "", false
+	}
 	s.Machines[i].Overhear(a)
 }
 
@@ -123,7 +126,10 @@ func (s *simulation) Ask(m *machines.Machine, q probe.Question) (o probe.Outcome
 		neighbour := to == theClient && !l.deaf && here.passes()
 		switch q.Test {
 		case client.TestAddress:
-			answers = reached && (own || to.IP == linkLocal)
+			answers = reached && (own || to.IP == linkLocal) && s.carriesProbe(i)
+			if answers && m.Name == witness {
+				s.confirmed[s.live] = time.Now()
+			}
 			if l.evpn && i != s.primary && s.primary != none && to.IP == s.table {
 				answers = here.passes() && !here.toGuest && l.ports[s.primary].passesGuest()
 			}

@@ -39,7 +39,7 @@ type port struct {
 func lanOf(s Site, faults []Action) lan {
 	l := lan{tag: s.Tag, dhcp: s.DHCP, port: s.Port, deaf: s.Deaf, told: s.Told, proxy: s.ProxyARP, evpn: s.EVPN}
 	switch {
-	case s.Tag == Untagged && !s.TwoNetworks:
+	case s.Tag == Untagged && !s.TwoNetworks, s.RoutedCard:
 		l.route = direct
 	case s.Witness == Routed && s.Port && !s.Firewall:
 		l.route = throughRouter
@@ -61,6 +61,7 @@ func lanOf(s Site, faults []Action) lan {
 		}
 		l.ports[i] = p
 	}
+	l.deaf = l.deaf || s.RoutedCard && l.ports[2] != port{} // its only third party is the witness
 	return l
 }
 

@@ -52,6 +52,9 @@ func (s *simulation) configure(spec *client.Spec) {
 	if s.site.Tag == ByCard {
 		spec.Network += fmt.Sprint(",vlan=", VLAN)
 	}
+	if s.site.RoutedCard {
+		spec.Network = "route:" + usualAddress.String()
+	}
 	if s.site.Port {
 		spec.Service = 6379
 	}

@@ -38,11 +38,13 @@ type simulation struct {
 	lan    lan
 	trace  *log.Logger // or nil
 
-	live    *machines.Replica // the copy whose outputs leave, or nil
-	primary int               // its server, or none
-	taps    map[*machines.Replica]*control.Rehearsal
-	guest   guest
-	table   netip.Addr // the guest's address as the switches have learned it
+	live      *machines.Replica // the copy whose outputs leave, or nil
+	primary   int               // its server, or none
+	taps      map[*machines.Replica]*control.Rehearsal
+	guest     guest
+	table     netip.Addr                      // the guest's address as the switches have learned it
+	arrived   map[*machines.Replica]time.Time // when a packet for its routed card has last reached a primary
+	confirmed map[*machines.Replica]time.Time // and when the witness has last confirmed an answer
 
 	operator
 	automation
@@ -73,7 +75,8 @@ type Result struct {
 
 // Simulate runs a scenario. If trace is not nil, it gets all that happens.
 func Simulate(t *testing.T, sc Scenario, trace io.Writer) Result {
-	s := &simulation{site: sc.Site, lan: lanOf(sc.Site, nil), primary: none, taps: map[*machines.Replica]*control.Rehearsal{}}
+	s := &simulation{site: sc.Site, lan: lanOf(sc.Site, nil), primary: none, taps: map[*machines.Replica]*control.Rehearsal{},
+		arrived: map[*machines.Replica]time.Time{}, confirmed: map[*machines.Replica]time.Time{}}
 	if trace != nil {
 		s.trace = log.New(trace, "", log.Ltime|log.Lmicroseconds|log.LUTC)
 	}

@@ -32,6 +32,7 @@ type Site struct {
 	EVPN        bool // the switches answer ARP requests for the guest from their table, while its port passes its frames
 	Automatic   bool // the guest is reset if a check fails, and started if it powers off (automatic.go)
 	Fast        bool // the VM has --failover-time 50ms
+	RoutedCard  bool // the guest has a routed card on an untagged LAN, whose filters for the guest go by its IP address (routed.go)
 }
 
 // Place is where the witness is.
@@ -169,7 +170,7 @@ type option struct {
 
 func (s *Site) options() []option {
 	return []option{{"two-networks", &s.TwoNetworks}, {"jumbo", &s.Jumbo}, {"dhcp", &s.DHCP}, {"firewall", &s.Firewall}, {"port", &s.Port}, {"deaf", &s.Deaf},
-		{"told", &s.Told}, {"proxy-arp", &s.ProxyARP}, {"evpn", &s.EVPN}, {"automatic", &s.Automatic}, {"fast", &s.Fast}}
+		{"told", &s.Told}, {"proxy-arp", &s.ProxyARP}, {"evpn", &s.EVPN}, {"automatic", &s.Automatic}, {"fast", &s.Fast}, {"routed-card", &s.RoutedCard}}
 }
 
 func (s Scenario) String() string {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/observe"
 )
 
@@ -51,6 +52,25 @@ func (w *world) strike(verb, name string) (known bool) {
 		}
 	case "lan":
 		w.lan = name == "on"
+	case "bridges":
+		w.bridged = true
+	case "isolate": // from both networks
+		w.offLAN = name
+		w.machine(name).Cut(true)
+	case "repair":
+		w.offLAN = ""
+		w.machine(name).Cut(false)
+	case "hang": // its BMC still says on
+		w.machine(name).KillDaemon()
+		w.machine(name).Cut(true)
+		w.machine(name).Stalled = time.Now().Add(time.Hour)
+	case "delay": // of a server's device
+		server, delay, _ := strings.Cut(name, " ")
+		w.machine(server).Device.Delay, _ = time.ParseDuration(delay)
+	case "port":
+		w.machine(name).Device.Port = true
+	case "shared":
+		w.machine(name).Device.Shared = true
 	case "drops":
 		w.Etcd.Drops.Store(4)
 	default:
@@ -67,6 +87,8 @@ func (w *world) command(verb, rest string) error {
 	case "vms":
 		w.createVMs()
 		return nil
+	case "plain":
+		return w.createPlainVM(host)
 	case "witness":
 		return w.Add("w", true)
 	case "devices":
@@ -101,6 +123,8 @@ func (w *world) command(verb, rest string) error {
 			err = api.RemoveNode(ctx, host)
 		case "device":
 			err = api.SetFenceDevice(ctx, host, client.FenceDevice{Agent: "fence_apc", Options: map[string]string{"plug": args[1], "password": "secret"}})
+		case "forget-device":
+			err = api.DeleteFenceDevice(ctx, host)
 		case "begin-test":
 			err = api.TestFenceDevice(ctx, host)
 		case "test":
@@ -137,6 +161,8 @@ func (w *world) expect(verb, rest string) (known bool) {
 		got = fmt.Sprint(w.lost)
 	case "serving": // the hosts of x and y
 		got = cmp.Or(x.host, "-") + " " + cmp.Or(y.host, "-")
+	case "set-aside": // how many VMs have such a copy
+		got = fmt.Sprint(strings.Count(fmt.Sprint(w.info("a", "x").Conditions, w.info("a", "y").Conditions), "{disk-set-aside:"))
 	case "boots":
 		got = fmt.Sprint(x.boots + y.boots)
 	case "fenced": // how often a and b were
@@ -153,6 +179,35 @@ func (w *world) expect(verb, rest string) (known bool) {
 	case "says": // a host, about x
 		i := w.info(first, "x")
 		got, rest = fmt.Sprintf("[%s] %s; survives %s; %v", i.Status, i.Detail, i.Survives, i.Conditions), text
+	case "never-says": // a host, about a VM
+		vm, words, _ := strings.Cut(text, " ")
+		if list := w.info(first, vm).Conditions; strings.Contains(fmt.Sprint(list), words) {
+			w.Failf("%s has %v", vm, list)
+		}
+		return true
+	case "fails-over": // the answer for x, and after a colon some of its words
+		a := w.info("a", "x").FailoverWorks
+		if got, rest = string(a.Verdict)+": "+a.Detail, text; string(a.Verdict)+":" != first {
+			rest = first
+		}
+	case "served": // whether x and y are
+		got = fmt.Sprint(x.host != "", y.host != "")
+	case "sent": // words of a message
+		got = fmt.Sprint(w.messages)
+	case "lists": // a, the fence devices
+		w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) error {
+			list, err := api.FenceDevices(ctx)
+			got = fmt.Sprintf("%+v", list)
+			return err
+		}))
+	case "calm": // a reports no order to a fence device
+		w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) error {
+			i, err := api.Info(ctx)
+			if i.Conditions.Has(condition.Fenced, condition.FenceUnconfirmed) {
+				return fmt.Errorf("the status has %v", i.Conditions)
+			}
+			return err
+		}))
 	case "warns": // a, about the cluster
 		w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) error {
 			i, err := api.Info(ctx)

@@ -30,7 +30,10 @@ type world struct {
 	t        *testing.T
 	clients  map[string]*writer // by VM
 	messages []string
-	lan      bool // the servers hear each other on a LAN that no cut affects
+	lan      bool   // the servers hear each other on a LAN that no cut affects
+	offLAN   string // the server whose port passes nothing, although it has a carrier
+	bridged  bool   // the VMs have taps on a LAN with the real rhythms
+	echoed   map[*machines.Replica]time.Time
 	mayLose  bool // an operator has overruled a tie-breaker that was used
 	lost     int  // how often a VM has served without some acknowledged write
 	over     atomic.Bool
@@ -54,6 +57,11 @@ func (w *world) Tick() {
 		}
 		c.gap = max(c.gap, time.Since(c.answered))
 	}
+	for _, r := range w.Replicas() {
+		if w.bridged && w.offLAN == "" && w.machine(other(r.Machine.Name)).Runs() && time.Since(w.echoed[r]) >= 2*time.Second {
+			w.echoed[r] = time.Now()
+		}
+	}
 }
 
 func (w *world) write(c *writer, r *machines.Replica) {
@@ -74,16 +82,23 @@ func (w *world) Boot(r *machines.Replica) { w.clients[r.VM].boots++ }
 
 func (w *world) Ordered(*machines.Replica, control.Command)          {}
 func (w *world) Ask(*machines.Machine, probe.Question) probe.Outcome { return probe.Outcome{} }
-func (w *world) HearsLAN(*machines.Machine) bool                     { return true }
+
+// HearsLAN has an answer once a second.
+func (w *world) HearsLAN(m *machines.Machine) bool {
+	return m.Name != w.offLAN && time.Now().Nanosecond() < 250e6
+}
 
 func (w *world) Describe(r *machines.Replica, s *control.Status) {
 	if partner := w.machine(other(r.Machine.Name)); w.lan && partner.Runs() {
 		s.Rehearsal.Taps = []control.TapTests{{Responders: map[string]float64{partner.Name: 0}}}
+	} else if at, ever := w.echoed[r]; ever {
+		age := time.Since(at).Seconds()
+		s.Rehearsal.Taps = []control.TapTests{{Name: r.VM + "0", MTU: 1500, Passed: true, Silent: max(0, age-2), Responders: map[string]float64{partner.Name: age}}}
 	}
 }
 
 func (w *world) Deliver(_ *machines.Machine, m notify.Message) error {
-	w.messages = append(w.messages, m.Title)
+	w.messages = append(w.messages, m.Title+": "+m.Text)
 	return nil
 }
 
@@ -111,7 +126,7 @@ func (w *world) machine(name string) *machines.Machine {
 
 // simulate makes a cluster of two servers, and calls test.
 func simulate(t *testing.T, test func(*world)) {
-	w := &world{t: t}
+	w := &world{t: t, echoed: map[*machines.Replica]time.Time{}}
 	machines.Run(t, w, func(c *machines.Cluster) {
 		w.Cluster, w.clients = c, map[string]*writer{"x": {}, "y": {}}
 		defer w.over.Store(true)
@@ -126,6 +141,9 @@ func (w *world) createVMs() {
 	w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) (err error) {
 		for vm, host := range homes {
 			spec := client.Spec{Image: image, CPUs: 1, Memory: 1 << 28, Host: host, Network: "none", Disks: []client.Disk{vmspec.Replicated}}
+			if w.bridged {
+				spec.Network = "tap:" + vm + "0,bridge=br0"
+			}
 			err = errors.Join(err, api.Create(ctx, client.CreateRequest{Name: vm, FT: true, Start: true, Spec: spec}))
 		}
 		return errors.Join(err, api.SetNotificationTarget(ctx, client.NotifyTarget{Name: "operator", Webhook: "https://example.org/"}))
@@ -134,6 +152,16 @@ func (w *world) createVMs() {
 	for _, c := range w.clients {
 		c.gap, c.boots = 0, 0
 	}
+}
+
+// createPlainVM starts the VM z, which has no fault tolerance.
+func (w *world) createPlainVM(host string) error {
+	image, err := w.Image()
+	spec := client.Spec{Image: image, CPUs: 1, Memory: 1 << 28, Host: host, Network: "none", Disks: []client.Disk{vmspec.Replicated}}
+	w.clients["z"] = &writer{}
+	return errors.Join(err, w.machine(host).Ask(func(ctx context.Context, api *client.Client) error {
+		return api.Create(ctx, client.CreateRequest{Name: "z", Start: true, Spec: spec})
+	}))
 }
 
 func (w *world) info(host, vm string) (i client.VMInfo) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/route"
 	"tandem/internal/host/site"
 	"tandem/internal/host/tap"
 	"tandem/internal/machine"
@@ -53,6 +54,12 @@ func (v *Settings) addNetwork(o *VM) error {
 func mtuOf(c site.Card) int {
 	if cfg, isTap := c.Tap(); isTap {
 		if mtu := tap.DeviceMTU(cfg); mtu != etherMTU {
+			return mtu
+		}
+	}
+	if cfg, routed := c.Route(); routed {
+		network, _ := route.Survey() // opening the card reports the error
+		if mtu := network.MTUFor(cfg); mtu != etherMTU {
 			return mtu
 		}
 	}

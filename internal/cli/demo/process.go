@@ -13,9 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"tandem/internal/base/child"
+	"tandem/internal/base/sparse"
 )
 
 // start runs the binary with args. Its diagnostics go to a file.
@@ -123,22 +122,10 @@ func copySparse(to, from string) error {
 
 // copyData copies the parts of a file that hold data.
 func copyData(out, in *os.File, size int64) error {
-	for at := int64(0); at < size; {
-		data, err := in.Seek(at, unix.SEEK_DATA)
-		if errors.Is(err, unix.ENXIO) {
-			return nil
-		}
-		if err != nil {
+	for start, end := range sparse.Ranges(in, uint64(size)) {
+		if _, err := io.Copy(io.NewOffsetWriter(out, int64(start)), io.NewSectionReader(in, int64(start), int64(end-start))); err != nil {
 			return err
 		}
-		hole, err := in.Seek(data, unix.SEEK_HOLE)
-		if err != nil {
-			return err
-		}
-		if _, err := io.Copy(io.NewOffsetWriter(out, data), io.NewSectionReader(in, data, hole-data)); err != nil {
-			return err
-		}
-		at = hole
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func (d *Doctor) bridges(ctx context.Context) (grade, found, remedy string) {
 		}
 	}
 	if len(wanted) == 0 {
-		return gradeWarning, "this host has none; a witness and VMs on a tandem switch need none", "create one to put VMs on your network: " + bridgeRecipes
+		return gradeOK, "this host has none, and no VM needs one", ""
 	}
 	grade = gradeOK
 	var told, remedies []string

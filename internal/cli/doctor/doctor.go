@@ -70,6 +70,7 @@ var checks = []struct {
 	{"clock", (*Doctor).clock},
 	{"tun device", (*Doctor).tun},
 	{"bridge", (*Doctor).bridges},
+	{"routed cards", (*Doctor).routed},
 	{"disk space", (*Doctor).space},
 	{"folders", (*Doctor).folders},
 	{"daemon", (*Doctor).daemon},

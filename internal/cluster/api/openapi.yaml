@@ -194,6 +194,7 @@ paths:
                     agent: {type: string}
                     options: {type: object, additionalProperties: {type: string}}
                     tested: {type: string, format: date-time}
+                    seconds: {type: number, description: how long it took in its test to confirm that the server is off}
                     trouble: {type: string, description: why it would not be used now}
         default: {$ref: "#/components/responses/Problem"}
   /v1/fence-devices/{name}:
@@ -233,6 +234,113 @@ paths:
         "200":
           description: The task
           content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/addresses:
+    get:
+      tags: [cluster]
+      summary: List the addresses of all routed cards, where they arrive, and their agents without secrets
+      x-role: admin
+      responses:
+        "200":
+          description: The addresses
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    address: {type: string}
+                    agent: {type: string, description: empty if the address has none}
+                    parameters: {type: object, additionalProperties: {type: string}}
+                    server_parameters: {type: object, additionalProperties: {type: object, additionalProperties: {type: string}}}
+                    secrets: {type: object, description: their values are empty, additionalProperties: {type: string}}
+                    timeout_seconds: {type: integer}
+                    vm: {type: string}
+                    primary: {type: string, description: the server}
+                    arrival: {type: string, description: "here, moving, elsewhere, awaited or unproven; missing unless the primary's server reports on it"}
+                    trouble: {type: string, description: what is wrong with the agent}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/address-agent:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      tags: [cluster]
+      summary: Add or replace the agent that moves a routed address at a provider
+      x-role: admin
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/AddressAgent"}}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [cluster]
+      summary: Remove the agent of a routed address
+      x-role: admin
+      parameters:
+        - {name: address, in: query, description: needed if the VM has more than one agent, schema: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/address-agent/test:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    post:
+      tags: [cluster]
+      summary: Run the action validate-all of a VM's agents on all servers
+      x-role: admin
+      responses:
+        "200":
+          description: The outcome for each address and server
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    address: {type: string}
+                    server: {type: string}
+                    trouble: {type: string, description: missing if the agent has passed}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/cluster/dead:
+    post:
+      tags: [cluster]
+      summary: Confirm that machines are off, and do all the steps that let their VMs continue
+      x-role: admin
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/DeadRequest"}}}
+      responses:
+        "200":
+          description: What was done, or would be
+          content: {application/json: {schema: {$ref: "#/components/schemas/Rescue"}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/cluster/succeed:
+    post:
+      tags: [cluster]
+      summary: Make this cluster the successor of those in a cluster backup, before its VMs are restored
+      x-role: admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                origins: {type: array, items: {type: object}, description: the backup's `origins` field}
+                force: {type: boolean, description: "even if a server of the old cluster answers, and would stop its VMs"}
+      responses:
+        "200":
+          description: The servers of the old cluster that have not joined this one
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  rejoin: {type: array, items: {type: string}, description: "they know this host, and join by themselves"}
+                  strangers: {type: array, items: {type: string}, description: they don't}
         default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/continue:
     post:
@@ -1421,6 +1529,15 @@ components:
       content: {application/json: {schema: {type: object, required: [token], properties: {token: {type: string}}}}}
     Problem: {description: An error, content: {application/json: {schema: {$ref: "#/components/schemas/Problem"}}}}
   schemas:
+    AddressAgent:
+      type: object
+      properties:
+        address: {type: string, description: a request may leave it out if the VM has only one routed address}
+        agent: {type: string, description: "such as ocf:heartbeat:awsvip, or the name of a program in /etc/tandem/address-agents"}
+        parameters: {type: object, additionalProperties: {type: string}}
+        server_parameters: {type: object, description: "by server, the parameters that differ there", additionalProperties: {type: object, additionalProperties: {type: string}}}
+        secrets: {type: object, description: "further parameters, which are encrypted; in an answer their values are empty", additionalProperties: {type: string}}
+        timeout_seconds: {type: integer, description: "of one call, at most 600; by default the one that a standard agent advises, or else 120"}
     Problem:
       type: object
       required: [error]
@@ -1525,6 +1642,41 @@ components:
         etcd_voters_heard: {type: integer, description: 0 for an external etcd}
         conditions: {type: [array, "null"], items: {$ref: "#/components/schemas/Condition"}, description: "those that are about no single VM, the worst first"}
         health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: "the health of the nodes, stores and switches"}
+        advice:
+          type: object
+          description: what to do first, if a VM is down or this host has no quorum
+          required: [text]
+          properties:
+            down: {type: array, items: {type: string}, description: "the VMs that should run, and serve no client as far as this host can see"}
+            text: {type: string}
+            command: {type: string, description: which the text leads up to}
+    DeadRequest:
+      type: object
+      required: ["off"]
+      properties:
+        "off": {type: array, items: {type: string}, description: names of the machines that are off}
+        dry_run: {type: boolean, description: "only check the request, and say what would happen"}
+        accept_risk: {type: boolean, description: needed if the answer to a dry run has a risk}
+        from_stale: {type: boolean, description: also start the VMs whose fate is stale}
+        stale_vms: {type: array, items: {type: string}, description: limits from_stale to these VMs}
+    Rescue:
+      type: object
+      required: [vms]
+      properties:
+        quorum: {type: boolean, description: this server did not have to become the only voter}
+        unconfirmed: {type: array, items: {type: string}, description: silent machines that must be confirmed within ten minutes}
+        stale: {type: array, items: {type: object}, description: as for /v1/cluster/continue}
+        risk: {type: string, description: what happens if a machine is not really off}
+        vms:
+          type: [array, "null"]
+          items:
+            type: object
+            required: [vm, fate, text]
+            properties:
+              vm: {type: string}
+              fate: {type: string, enum: [runs, continues, restarts, stale, waits]}
+              host: {type: string, description: on which it continues}
+              text: {type: string, description: its fate and what could be lost}
     ClusterOptions:
       type: object
       properties:
@@ -1564,6 +1716,7 @@ components:
         domain: {type: string, description: failure domain}
         labels: {type: array, items: {type: string}}
         witness: {type: boolean, description: the node votes in etcd and runs no VMs}
+        machine_key: {type: string, description: the public key that the machine keeps through all rotations}
         member: {type: integer, description: the node's member ID in the embedded etcd}
         joined: {type: string, format: date-time}
         evacuation: {type: string, enum: ["", evacuate, force]}
@@ -1588,6 +1741,7 @@ components:
         flush_seconds: {type: number, description: how long a flush of its etcd member has lately taken}
         release: {type: integer, description: "7 for release 0.7, and so on; absent for 0.6 and earlier"}
         maintenance: {type: string, enum: [entering, ready], description: "of a host that is being evacuated; ready means safe to switch off"}
+        entrances: {type: array, items: {type: object}, description: "of a host that is being evacuated: the vm and address of each routed address that may still arrive through it"}
         links: {type: array, items: {type: string}, description: "HOST:PORT at which its daemon answers probes, on one network or two"}
         machine_versions: {type: array, items: {type: integer}, description: machine versions that the host can run}
         disk_size: {type: integer, format: int64, description: bytes of the file system for replicated disks}
@@ -1627,6 +1781,7 @@ components:
         evacuation: {type: string, enum: ["", evacuate, force]}
         cordoned: {type: boolean}
         dead: {type: boolean, description: confirms that an unreachable host is off}
+        accept_risk: {type: boolean, description: needed with dead if that host holds a tie-breaker}
     Copy:
       type: object
       required: [node, state]
@@ -1802,8 +1957,8 @@ components:
       description: Something that VMs depend on, and its state.
       required: [kind, name, state]
       properties:
-        kind: {type: string, enum: [host, witness, etcd, store, switch, link, bridge, drive, disk, service, guest, tap, address], description: the last four are listed only while they have failed}
-        name: {type: string, description: "a node's name, HOST:PORT of a store or switch, BRIDGE on HOST, VM/SLOT of a disk, or a guest's VM; empty for etcd"}
+        kind: {type: string, enum: [host, witness, etcd, store, switch, link, bridge, uplink, drive, disk, service, guest, tap, address], description: the last four are listed only while they have failed}
+        name: {type: string, description: "a node's name, HOST:PORT of a store or switch, BRIDGE on HOST, for ADDRESS on HOST of an uplink, VM/SLOT of a disk, or a guest's VM; empty for etcd"}
         machine: {type: string, description: "the machine that runs a store or switch: a node's name, or else an address"}
         host: {type: string, description: "the host that has it, if every host has one of its own"}
         state: {type: string, enum: [up, degraded, down, unknown]}
@@ -1879,7 +2034,7 @@ components:
       description: The current result of one test on one host.
       required: [test, host, result]
       properties:
-        test: {type: string, enum: [frames, disk, arbiter, link, address, ping, port, check, unique, neighbour, full-size, guest-mac, broadcasts]}
+        test: {type: string, enum: [frames, disk, arbiter, link, address, ping, port, check, unique, neighbour, full-size, guest-mac, broadcasts, witness]}
         vlan: {type: integer, description: that the guest tags its frames with}
         host: {type: string}
         card: {type: integer, description: the number of the VM's network card}
@@ -2228,7 +2383,7 @@ components:
         memory_target: {type: integer, format: int64, description: bytes of memory that the guest is asked to use (ballooning); 0 for all}
         disks: {type: array, items: {type: string}, description: "replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or `empty` for an empty drive"}
         disk_sizes: {type: array, items: {type: integer, format: int64}}
-        network: {type: string, description: "The first network card: switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an optional ,mac=ADDRESS and ,vlan=ID."}
+        network: {type: string, description: "The first network card: route:ADDRESS[,ADDRESS], switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an optional ,mac=ADDRESS and ,vlan=ID."}
         more_networks: {type: array, items: {type: string}, description: "The further network cards, written like network."}
         service_port: {type: integer, description: TCP port of the guest to monitor; samples report whether it accepts connections}
         service_address: {type: string, description: the IP address that clients use}
@@ -2282,7 +2437,8 @@ components:
         disk_copies: {type: object, additionalProperties: {type: integer}, description: "by VM: how many hosts had its replicated disks"}
         uefi_variables: {type: object, additionalProperties: {type: string, format: byte}, description: "by VM: the flash with its UEFI variables, compressed with gzip"}
         outages: {type: object, additionalProperties: {type: array, items: {type: string, format: byte}}, description: "by VM: the parts of its record of outages"}
-        secret_items: {type: array, items: {type: object}, description: "the kind and name of each archive, fence device, notification target and secret of a check"}
+        origins: {type: array, items: {type: object}, description: "this cluster and those that it was recovered from, with the addresses and public keys of their machines"}
+        secret_items: {type: array, items: {type: object}, description: "the kind and name of each archive, fence device, address agent, notification target and secret of a check"}
         secrets: {type: string, description: "those items with their secrets, encrypted to `seal_to`"}
     OutagesRequest:
       type: object
@@ -2341,6 +2497,7 @@ components:
         kind: {type: string, enum: [failover, backup-lost, move]}
         host: {type: string, description: on which the VM continued}
         milliseconds: {type: integer, format: int64}
+        in_outage: {type: boolean, description: "the VM counts as down during it, so its clients were not spared"}
     RestoreRequest:
       type: object
       required: [cluster]

@@ -13,7 +13,7 @@ import (
 )
 
 // shownArguments are those whose values can't be secrets. Of all others, the audit trail has only the name.
-var shownArguments = strings.Fields(`archive as at bytes card evacuation force host image keep name node off path paths revoke role seconds size slot snapshot time to vm vms volume`)
+var shownArguments = strings.Fields(`agent archive as at bytes card evacuation force host image keep name node off path paths revoke role seconds size slot snapshot time to vm vms volume`)
 
 // tokenSecret finds a whole token that somebody has given in place of a name.
 var tokenSecret = regexp.MustCompile(`(` + regexp.QuoteMeta(tokenPrefix) + `\w*)\.\w*`)

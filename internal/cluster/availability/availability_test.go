@@ -91,7 +91,7 @@ func TestReport(t *testing.T) {
 	const want = `From 2027-01-01 00:00:00 to 2027-01-03 00:00:00 +02:00
 
 VM  SERVED   PROTECTED  DOWN   UNOBSERVED  OFF     OUTAGES  FAILURES SPARED
-db  93.262%  0%         1m17s  2h0m0s      4h0m0s  2        2
+db  93.262%  0%         1m17s  2h0m0s      4h0m0s  2        1
 
 The record of db begins at 2027-01-01 14:00:00.
 

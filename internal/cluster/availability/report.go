@@ -72,7 +72,8 @@ func (r Record) Report(vm string, from, to time.Time, present bool) client.Avail
 	}
 	for _, p := range r.Pauses {
 		if MillisOf(from) <= p.At && p.At < end {
-			a.Pauses = append(a.Pauses, client.Pause{Time: p.At.In(zone), Kind: p.Kind, Host: p.Host, Milliseconds: int64(p.Length)})
+			isDown := slices.ContainsFunc(r.Spans.outages(p.At-max(p.Length, 1), p.At, zone), func(o client.Outage) bool { return o.State == client.StateDown })
+			a.Pauses = append(a.Pauses, client.Pause{Time: p.At.In(zone), Kind: p.Kind, Host: p.Host, Milliseconds: int64(p.Length), InOutage: isDown})
 		}
 	}
 	return a

@@ -80,7 +80,7 @@ func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 		s.State, s.Weight, s.Cause = client.StateDown, Certain, why
 	case own.Result == Passing && now-own.Resumed > s.Patience && i.Conditions.Has(condition.GuestSilent): // it answers, but not at its service address
 		s.State, s.Weight, s.Cause = client.StateDown, Seen, why
-	case own.Result == Passing && i.Conditions.Unmuted().Has(condition.DuplicateAddress, condition.AddressChanged, condition.PathUnproven): // its clients may not reach it
+	case own.Result == Passing && i.Conditions.Unmuted().Has(condition.DuplicateAddress, condition.AddressChanged, condition.PathUnproven, condition.AddressAwaited, condition.AddressUnproven): // its clients may not reach it
 		s.State = client.StateUnobserved
 	case own.Result == Passing && !own.Partial:
 		s.State, s.Weight, s.Protected, s.Cause = client.StateServed, Seen, i.Protected, byTests

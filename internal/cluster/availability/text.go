@@ -50,7 +50,7 @@ func Text(r client.Report, most int) string {
 	return b.String()
 }
 
-// Count returns how often a VM was down, and how many failures of a copy it has run through.
+// Count returns how often a VM was down, and how many failures of a copy it has run through without that.
 func Count(a client.Availability) (outages, spared int) {
 	for _, o := range a.Outages {
 		if o.State == client.StateDown {
@@ -58,7 +58,7 @@ func Count(a client.Availability) (outages, spared int) {
 		}
 	}
 	for _, p := range a.Pauses {
-		if p.Kind != client.PauseMove {
+		if p.Kind != client.PauseMove && !p.InOutage {
 			spared++
 		}
 	}

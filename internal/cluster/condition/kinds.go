@@ -21,6 +21,7 @@ const (
 	DriveDown       client.ConditionKind = "drive-down"
 	SwitchDown      client.ConditionKind = "switch-down"
 	BridgeDown      client.ConditionKind = "bridge-down"
+	UplinkDown      client.ConditionKind = "uplink-down"
 	TapDown         client.ConditionKind = "tap-down"
 	ClaimFails      client.ConditionKind = "claim-fails"
 	DiskUnreachable client.ConditionKind = "disk-unreachable"
@@ -43,6 +44,14 @@ const (
 	PathUnproven     client.ConditionKind = "path-unproven"
 	TakeoverUnproven client.ConditionKind = "takeover-unproven"
 
+	// Its routed addresses.
+	AddressImmovable    client.ConditionKind = "address-immovable"
+	AddressUnproven     client.ConditionKind = "address-unproven"
+	AddressElsewhere    client.ConditionKind = "address-elsewhere"
+	AddressAwaited      client.ConditionKind = "address-awaited"
+	AddressMoving       client.ConditionKind = "address-moving"
+	AddressAgentFailing client.ConditionKind = "address-agent-failing"
+
 	// What ends by itself.
 	CopyStarting   client.ConditionKind = "copy-starting"
 	GuestStarting  client.ConditionKind = "guest-starting"
@@ -62,6 +71,7 @@ const (
 
 	// What leaves a VM protected.
 	CheckWarning   client.ConditionKind = "check-warning"
+	AddressUnused  client.ConditionKind = "address-unused"
 	SharedAddress  client.ConditionKind = "shared-address"
 	FailoverSlow   client.ConditionKind = "failover-slow"
 	FewBackups     client.ConditionKind = "few-backups"
@@ -91,6 +101,9 @@ const (
 	// The cluster.
 	DaemonStarting      client.ConditionKind = "daemon-starting"
 	NoQuorum            client.ConditionKind = "no-quorum"
+	SplitBrain          client.ConditionKind = "split-brain"
+	Removed             client.ConditionKind = "removed"
+	RotationDue         client.ConditionKind = "rotation-due"
 	HostDown            client.ConditionKind = "host-down"
 	WitnessDown         client.ConditionKind = "witness-down"
 	LinkDown            client.ConditionKind = "link-down"
@@ -102,6 +115,8 @@ const (
 	TokenExpiring       client.ConditionKind = "token-expiring"
 	TargetFailing       client.ConditionKind = "target-failing"
 	FenceFailing        client.ConditionKind = "fence-failing"
+	Fenced              client.ConditionKind = "fenced"
+	FenceUnconfirmed    client.ConditionKind = "fence-unconfirmed"
 	MaintenanceEntering client.ConditionKind = "maintenance-entering"
 	Maintenance         client.ConditionKind = "maintenance"
 	UpgradeUnfinished   client.ConditionKind = "upgrade-unfinished"
@@ -127,7 +142,7 @@ var Table = []Meaning{
 		Remedy: "Run tandem start {vm}, or tandem stop {vm} if it should stay off."},
 	{Kind: WaitsForProof, Severity: critical, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Outside, Message: notify.Down, Supersedes: Probed,
 		Means:  "The primary's server is silent and holds the tie-breaker. It may have continued alone, so no other copy may.",
-		Remedy: "Bring {host} back. If that is impossible, make sure that it is off, and run tandem cluster dead {host} --yes."},
+		Remedy: "Bring {host} back. If it is really off, tandem cluster dead {host} shows how the VM would continue, and asks."},
 	{Kind: NotRunning, Severity: critical, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Obvious, Message: notify.Down, Supersedes: Probed,
 		Means:  "The VM should run, but no copy does.",
 		Remedy: "See why with tandem events {vm}."},
@@ -146,6 +161,9 @@ var Table = []Meaning{
 	{Kind: BridgeDown, Severity: warning, Status: StatusBridgeDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
 		Means:  "A host's bridge is missing, is switched off, or does not reach the LAN.",
 		Remedy: "Check the bridge, the cable and the switch port of {host}."},
+	{Kind: UplinkDown, Severity: warning, Status: StatusUplinkDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
+		Means:  "A server can't connect a routed card: it has lost its network, or can't install the card's filters.",
+		Remedy: "Run tandem doctor on {host}, and check its cable and its switch port."},
 	{Kind: TapDown, Severity: warning, Status: StatusBridgeDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
 		Means:  "Frames between a copy and the LAN are lost.",
 		Remedy: "Check the firewall and the switch port of {host}."},
@@ -171,7 +189,7 @@ var Table = []Meaning{
 		Remedy: "Look at the guest with tandem console {vm}, and at its DHCP server."},
 	{Kind: CutOff, Severity: critical, Status: StatusServiceDown, Affects: Guest, Traits: Probed | Outside, Message: notify.Down,
 		Means:  "The guest is not reached over the LAN. It moves if the other host can serve it.",
-		Remedy: "Check the firewall, the bridge and the switch port of {host}."},
+		Remedy: "Check the firewall, the bridge or uplink, and the switch port of {host}."},
 	{Kind: DuplicateAddress, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtDuplicate, Traits: Probed | InGuest | Outside, Message: notify.Unknown,
 		Means:  "Another machine answers at an address of the guest.",
 		Remedy: "Give one of them another address. If this is intended, run tandem ft accept {vm}."},
@@ -193,6 +211,18 @@ var Table = []Meaning{
 	{Kind: TakeoverUnproven, Severity: warning, Status: StatusUnproven, Affects: Failover, Doubt: client.DoubtTakeover, Message: notify.Unknown,
 		Means:  "The backup's host may be cut off from the guest's LAN.",
 		Remedy: "Check the switch port of {host}. If it is right, run tandem ft accept {vm}."},
+	{Kind: AddressImmovable, Severity: warning, Status: StatusUnproven, Affects: Failover, Message: notify.Unprotected,
+		Means:  "The agent of a routed address fails its rehearsal on a backup's server, so clients would not find the VM there.",
+		Remedy: "Repair the agent or its credentials on {host}, and run tandem address test {vm}."},
+	{Kind: AddressUnproven, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtPath, Traits: Probed | Outside, Message: notify.Unknown,
+		Means:  "No packets come for a routed address. The network may deliver it elsewhere, or the VM is idle and the servers' probes do not come back.",
+		Remedy: "Check where the network sends {subject}. If clients are served, run tandem ft accept {vm}."},
+	{Kind: AddressElsewhere, Severity: warning, Status: StatusUnproven, Affects: Failover, Doubt: client.DoubtTakeover, Message: notify.Unknown,
+		Means:  "A routed address has not followed the primary, within 2 minutes with an agent or 30 seconds without. The VM depends on the server that forwards its packets.",
+		Remedy: "Make the network send {subject} to the primary's server. At a provider, that takes tandem address set."},
+	{Kind: AddressAwaited, Severity: warning, Status: StatusStarting, Affects: Guest, Doubt: client.DoubtPending, Traits: Probed | Outside | Transient, Message: notify.Unprotected,
+		Means:  "No packets come for a routed address after a start, a move or a failover, and the network still has time to follow.",
+		Remedy: "Wait."},
 	{Kind: CopyStarting, Severity: warning, Status: StatusStarting, Affects: Failover, Traits: Obvious | Transient, Message: notify.Unprotected,
 		Means:  "The primary or a backup is starting.",
 		Remedy: "Wait, and leave its hosts alone."},
@@ -233,9 +263,17 @@ var Table = []Meaning{
 	{Kind: CheckWarning, Severity: warning, Traits: Probed, Message: notify.Attention,
 		Means:  "A check with severity=warning does not pass.",
 		Remedy: "Look at the service in the guest with tandem console {vm}."},
+	{Kind: AddressUnused, Severity: warning, Message: notify.Attention,
+		Means:  "The guest answers at only one of the two addresses of its routed card.",
+		Remedy: "Turn DHCP and DHCPv6 on in the guest, or give it the address {subject} by hand."},
 	{Kind: SharedAddress, Severity: warning, Traits: Outside, Message: notify.Outage,
 		Means:  "Two VMs of the cluster use one address.",
 		Remedy: "Give one of them another address."},
+	{Kind: AddressAgentFailing, Severity: warning, Message: notify.Attention,
+		Means:  "The last call of a routed address's agent has failed, and the address has not arrived since. The call is repeated.",
+		Remedy: "Repair the agent or its credentials on {host}; tandem events {vm} shows the calls."},
+	{Kind: AddressMoving, Severity: info,
+		Means: "A routed address has not followed the primary yet. Another server forwards its packets, and must stay on."},
 	{Kind: FailoverSlow, Severity: warning, Message: notify.Attention,
 		Means:  "By the measured flushes, a failover would take more than four times as long as the VM's settings aim for.",
 		Remedy: "Give the slow machine a faster drive, or take other work off that drive."},
@@ -304,7 +342,13 @@ var Table = []Meaning{
 		Remedy: "Ask again in a few seconds."},
 	{Kind: NoQuorum, Severity: critical, Traits: OfCluster, Message: notify.Outage,
 		Means:  "This host can't use etcd, so it takes part in no failover.",
-		Remedy: "Bring back a majority of the cluster's machines."},
+		Remedy: "Bring back a majority of the cluster's machines, or follow the second line of tandem status."},
+	{Kind: SplitBrain, Severity: critical, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "Two clusters have the same VMs, and can't be joined by themselves. Neither starts a VM that the other may run.",
+		Remedy: "Decide which side keeps the VMs, and stop them on the other."},
+	{Kind: Removed, Severity: critical, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "This machine was removed from its cluster. It runs no VMs, and this is its last message.",
+		Remedy: "Switch it off, or run tandem cluster leave --yes and join it again."},
 	{Kind: HostDown, Severity: warning, Traits: OfCluster, Message: notify.Outage,
 		Means:  "A server's daemon does not report.",
 		Remedy: "Check that {subject} is on, and that tandem-node runs there."},
@@ -338,12 +382,21 @@ var Table = []Meaning{
 	{Kind: FenceFailing, Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
 		Means:  "A server's fence device fails its rehearsal or was never tested, so it is not used.",
 		Remedy: "Repair the device or correct it with tandem fence set, and test a new one with tandem fence test {subject}."},
+	{Kind: Fenced, Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "A server is off, as its fence device has confirmed to the other server. The summary says whether tandem has switched it off.",
+		Remedy: "{subject} stays off until you switch it on. Check its cables first, and then its log."},
+	{Kind: FenceUnconfirmed, Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "A server has told the other's fence device to switch it off, and has no proof that this has happened.",
+		Remedy: "Find out whether {subject} and its fence device have power. If both do, run tandem fence test {subject} again."},
 	{Kind: MaintenanceEntering, Severity: info, Traits: OfCluster,
 		Means:  "A host is being evacuated, and is still needed.",
 		Remedy: "Leave it on, or cancel the evacuation with tandem cluster restore {subject}."},
 	{Kind: Maintenance, Severity: info, Traits: OfCluster,
 		Means:  "A host is evacuated, and is safe to switch off.",
 		Remedy: "Run tandem cluster restore {subject} when the work is done."},
+	{Kind: RotationDue, Severity: info, Traits: OfCluster,
+		Means:  "All machines are upgraded from release 0.8 or earlier, so the cluster is about to replace its CA. That ends the way back to those releases.",
+		Remedy: "To keep the way back open, stop the daemon of one machine."},
 	{Kind: UpgradeUnfinished, Severity: info, Traits: OfCluster,
 		Means:  "Some machines run an older release than others.",
 		Remedy: "Upgrade the remaining machines."},

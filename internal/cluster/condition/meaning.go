@@ -38,6 +38,7 @@ const (
 	StatusDriveDown   Status = "not protected: drive down"
 	StatusSwitchDown  Status = "not protected: switch down"
 	StatusBridgeDown  Status = "not protected: bridge down"
+	StatusUplinkDown  Status = "not protected: uplink down"
 	StatusDisabled    Status = "not protected: disabled"
 	StatusNoArbiter   Status = "not protected: no arbiter"
 	StatusNeedsBackup Status = "not protected: needs backup"

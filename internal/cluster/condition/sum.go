@@ -12,6 +12,7 @@ import (
 type Proofs struct {
 	Guest   client.Answer
 	Backups []Takeover // of the backups that are in lockstep
+	Fence   string     // how a fence device takes the place of a witness; empty if none does
 }
 
 // Takeover is the proof that the backup on one host could take over.
@@ -29,7 +30,7 @@ func Sum(i *client.VMInfo, p Proofs) {
 	i.Status = string(status)
 	i.Protected = status == StatusProtected
 	i.GuestAnswers = Answer(Guest, i.Conditions, p.Guest)
-	i.FailoverWorks = failoverAnswer(i.Conditions, p.Backups)
+	i.FailoverWorks = failoverAnswer(i.Conditions, p)
 	i.Detail = Detail(i.Conditions)
 }
 
@@ -60,9 +61,13 @@ func Answer(q Question, list client.Conditions, proof client.Answer) client.Answ
 }
 
 // failoverAnswer is that of the best backup.
-func failoverAnswer(list client.Conditions, backups []Takeover) client.Answer {
+func failoverAnswer(list client.Conditions, p Proofs) client.Answer {
+	backups := p.Backups
 	if len(backups) == 0 {
 		backups = []Takeover{{Answer: client.Answer{Verdict: client.NotKnown, Doubt: client.DoubtPending, Detail: "no backup is ready"}}}
+	}
+	if p.Fence != "" {
+		list = list.Where(func(c client.Condition) bool { return c.Kind != NoWitness && c.Kind != NoArbiter })
 	}
 	var answers []client.Answer
 	for _, b := range backups {
@@ -70,6 +75,9 @@ func failoverAnswer(list client.Conditions, backups []Takeover) client.Answer {
 		answers = append(answers, Answer(Failover, list.Where(concerns), b.Answer))
 	}
 	best := slices.MinFunc(answers, func(a, b client.Answer) int { return Badness(a) - Badness(b) })
+	if best.Verdict == client.Yes && p.Fence != "" {
+		best.Detail += ", and " + p.Fence
+	}
 	inherited := func(c client.Condition) bool { return Of(c.Kind).Is(InGuest) && !Accepted(c) }
 	if best.Verdict == client.Yes && slices.ContainsFunc(list, inherited) {
 		return client.Answer{Verdict: client.NotKnown, Doubt: client.DoubtGuest, Detail: best.Detail + ", but the guest is not known to answer"}

@@ -4,6 +4,7 @@ package etcd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -175,7 +176,7 @@ type answer struct {
 }
 
 // ask puts a question to all members and returns the first answer. A connection that
-// failed is not used again, and who is asked is read anew each time.
+// failed is not used for the next question, and who is asked is read again each time.
 func (a *Arbiter) ask(question func(context.Context, *Client) (verdict, error)) (verdict, error) {
 	return a.askUntil(context.Background(), question)
 }
@@ -197,13 +198,11 @@ func (a *Arbiter) askUntil(ctx context.Context, question func(context.Context, *
 	open := 0
 	round := func() {
 		for at, c := range a.members {
-			if failed[at] == nil {
-				open++
-				asked.Go(func() {
-					v, err := question(ctx, c)
-					answers <- answer{v, at, err}
-				})
-			}
+			open++ // also for one that has failed: it may have restarted, and be the only one that will ever answer
+			asked.Go(func() {
+				v, err := question(ctx, c)
+				answers <- answer{v, at, err}
+			})
 		}
 	}
 	again := time.NewTicker(askAgain)
@@ -217,9 +216,10 @@ func (a *Arbiter) askUntil(ctx context.Context, question func(context.Context, *
 		case r := <-answers:
 			open--
 			if r.err == nil {
+				delete(failed, r.at)
 				return r.verdict, nil
 			}
-			failed[r.at] = r.err
+			failed[r.at] = cmp.Or(failed[r.at], r.err)
 		}
 	}
 	return verdict{}, reason(failed)

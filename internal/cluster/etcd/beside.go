@@ -6,6 +6,8 @@ import (
 	"context"
 	"crypto/rand"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
@@ -41,6 +43,11 @@ func (c *Client) SaveCheckSecrets(ctx context.Context, s *registry.Snapshot, vm 
 	return saveBeside(ctx, c, s, s.CheckSecrets, "check-secrets/", vm, r)
 }
 
+// SaveAddressAgents changes the agents of a VM's routed addresses; nil: it has none.
+func (c *Client) SaveAddressAgents(ctx context.Context, s *registry.Snapshot, vm string, r *registry.AddressAgents) error {
+	return saveBeside(ctx, c, s, s.AddressAgents, "address-agents/", vm, r)
+}
+
 // SaveArchiveCheck changes when a restore of a VM was rehearsed, and what came of it.
 func (c *Client) SaveArchiveCheck(ctx context.Context, s *registry.Snapshot, vm string, r *registry.ArchiveCheck) error {
 	return saveBeside(ctx, c, s, s.ArchiveChecks, "archive-checks/", vm, r)
@@ -51,10 +58,17 @@ func (c *Client) SaveArchive(ctx context.Context, s *registry.Snapshot, name str
 	return saveBeside(ctx, c, s, s.Archives, "archives/", name, a)
 }
 
-// AddFork records that a VM continues from data with some claims, which may not be its newest.
-func (c *Client) AddFork(ctx context.Context, s *registry.Snapshot, v client.VM, claims []registry.Claim) error {
-	fork := registry.Fork{ID: rand.Text(), Epoch: s.Claims[v.Name].Epoch, Claims: claims, Servers: s.Servers()}
+// AddFork records that a VM continues from data that may not be its newest. fork needs only what describes that data.
+func (c *Client) AddFork(ctx context.Context, s *registry.Snapshot, v client.VM, fork registry.Fork) error {
+	fork.ID, fork.Epoch, fork.Servers = rand.Text(), s.Claims[v.Name].Epoch, s.Servers()
 	return saveBeside(ctx, c, s, s.Forks, "forks/", v.Name, s.WithFork(v, fork))
+}
+
+// RestoreFork adds a fork that the records have lost, together with the claim that has followed it. Nobody knows any more
+// what the other copies had then, so each of them may be newer.
+func (c *Client) RestoreFork(ctx context.Context, s *registry.Snapshot, v client.VM, id string, cl registry.Claim) error {
+	forks, key := s.WithFork(v, registry.Fork{ID: id, Epoch: s.Claims[v.Name].Epoch, Servers: s.Servers()}), claimKey(v.Name)
+	return c.swapIf(ctx, s, []clientv3.Cmp{unchanged(key, s.Mods[key])}, root+"forks/"+v.Name, *forks, clientv3.OpPut(key, encode(toStored(cl))))
 }
 
 // SaveShutdown changes the record of a shutdown of the whole cluster; nil: there is none.

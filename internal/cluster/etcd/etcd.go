@@ -20,6 +20,7 @@
 //	/tandem/trust/ca            Trust: the CAs by which nodes know each other
 //	/tandem/progress/NODE       Progress: how far its replicated disks have been written
 //	/tandem/fences/NODE       changes when writes of NODE that got no answer must no longer be applied
+//	/tandem/origins/CLUSTER     Origin: a cluster that this one was recovered from
 //	/tandem/probe               what daemons before 0.8 write to see that they can
 //
 // # An etcd that forgot
@@ -207,10 +208,11 @@ func (c *Client) Found(ctx context.Context) error {
 // Confirm accepts an etcd that was wiped or restored from a backup: what it says
 // counts from now on, for every node. The operator has made sure that what it
 // forgot does no harm.
-func (c *Client) Confirm(ctx context.Context) error { return c.ConfirmAbove(ctx, registry.Identity{}) }
+func (c *Client) Confirm(ctx context.Context) error { return c.BeginGeneration(ctx, 0, time.Now()) }
 
-// ConfirmAbove is Confirm for an etcd that must also supersede another one.
-func (c *Client) ConfirmAbove(ctx context.Context, other registry.Identity) error {
+// BeginGeneration is Confirm for a generation that must be higher than some other. decided is the time of the operator's
+// decision, and is zero if the daemon acts by itself.
+func (c *Client) BeginGeneration(ctx context.Context, above uint64, decided time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	got, err := c.c.Get(ctx, identityKey)
@@ -229,9 +231,9 @@ func (c *Client) ConfirmAbove(ctx context.Context, other registry.Identity) erro
 	if err != nil {
 		return err
 	}
-	id.Generation = max(id.Generation, floor.Generation, other.Generation) + 1
-	if now := time.Now().UTC(); now.After(id.Confirmed) { // this host's clock may be behind
-		id.Confirmed = now
+	id.Generation, id.By = max(id.Generation, floor.Generation, above)+1, c.cfg.Node
+	if decided.After(id.Confirmed) { // this host's clock may be behind
+		id.Confirmed = decided.UTC()
 	}
 	resp, err := c.c.Txn(ctx).If(guard).Then(clientv3.OpPut(identityKey, encode(id))).Commit()
 	switch {

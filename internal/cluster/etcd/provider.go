@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 )
@@ -25,6 +26,7 @@ type Provider interface {
 type Embedded interface {
 	ID() uint64
 	Members() []Member
+	Read(prefix string) (kvs []*mvccpb.KeyValue, revision int64)
 	HasLeader() bool
 	Leads() bool
 	HandOver(ctx context.Context, id uint64) error

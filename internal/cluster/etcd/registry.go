@@ -21,7 +21,8 @@ import (
 
 // prefixes are those of a Snapshot's records.
 var prefixes = []string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/", "fillings/", "schedules/", "templates/", "storage/",
-	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/", "progress/", "options/", "fence-devices/"}
+	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/", "progress/", "options/", "fence-devices/", "origins/",
+	"address-agents/"}
 
 // Load is like Current, but the caller may change any part of the result.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
@@ -73,7 +74,7 @@ func decode(kvs map[string]*mvccpb.KeyValue, revision int64) (*registry.Snapshot
 		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{}, Archives: map[string]registry.Archive{}, FenceDevices: map[string]registry.FenceDevice{},
 		Beside: registry.Beside{Fillings: map[string]registry.Filling{}, Schedules: map[string]registry.Schedule{}, Templates: map[string]registry.Template{},
 			Verifications: map[string]registry.Verification{}, Forks: map[string]registry.Forks{}, ArchiveChecks: map[string]registry.ArchiveCheck{}, Proofs: map[string]registry.Proof{},
-			CheckSecrets: map[string]registry.CheckSecrets{}}}
+			CheckSecrets: map[string]registry.CheckSecrets{}, AddressAgents: map[string]registry.AddressAgents{}}}
 	_ = json.Unmarshal(kvs[identityKey].GetValue(), &s.Identity)
 	s.Failing = failingTargets(kvs[notificationsKey].GetValue())
 	for _, key := range slices.Sorted(maps.Keys(kvs)) {
@@ -107,6 +108,8 @@ func take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
 		return err
 	case kind == "fence-devices":
 		return decodeInto(s.FenceDevices, name, kv.Value)
+	case kind == "origins":
+		return appendTo(&s.Origins, kv.Value)
 	case kind == "options":
 		return json.Unmarshal(kv.Value, &s.Options)
 	case kind == "states":
@@ -125,6 +128,8 @@ func take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
 		return decodeInto(s.Proofs, name, kv.Value)
 	case kind == "check-secrets":
 		return decodeInto(s.CheckSecrets, name, kv.Value)
+	case kind == "address-agents":
+		return decodeInto(s.AddressAgents, name, kv.Value)
 	case kind == "forks":
 		return decodeInto(s.Forks, name, kv.Value)
 	case kind == "archives":
@@ -256,7 +261,7 @@ func (c *Client) SaveVMOfClaim(ctx context.Context, s *registry.Snapshot, v clie
 // ForgetVM removes all of a VM but its claim and its events.
 func (c *Client) ForgetVM(ctx context.Context, s *registry.Snapshot, name string) error {
 	return c.swap(ctx, s, root+"vms/"+name, nil, clientv3.OpDelete(root+"secrets/"+name), clientv3.OpDelete(root+"check-secrets/"+name), putVariables(name, nil), dropDays(name),
-		clientv3.OpDelete(root+"states/"+name), clientv3.OpDelete(root+"copies/"+name+"/", clientv3.WithPrefix()),
+		clientv3.OpDelete(root+"address-agents/"+name), clientv3.OpDelete(root+"states/"+name), clientv3.OpDelete(root+"copies/"+name+"/", clientv3.WithPrefix()),
 		clientv3.OpDelete(root+"fillings/"+name), clientv3.OpDelete(root+"schedules/"+name), clientv3.OpDelete(root+"templates/"+name),
 		clientv3.OpDelete(root+"verifications/"+name), clientv3.OpDelete(root+"forks/"+name), clientv3.OpDelete(root+"proofs/"+name), clientv3.OpDelete(root+"archive-checks/"+name))
 }

@@ -11,21 +11,29 @@ import (
 	"google.golang.org/grpc"
 )
 
-// removalGuard keeps the daemon alive while its member is removed. A member serves for up to a second
-// after its removal, and etcd panics if a request looks the member up in that time.
+// removalGuard keeps the daemon alive while its member is removed or stops. A member serves for a moment
+// after either, and etcd panics if a request then looks the member up or reads its closed database.
 type removalGuard struct {
 	member atomic.Pointer[etcdserver.EtcdServer]
 }
 
-// removed reports whether the member has applied its own removal.
-func (g *removalGuard) removed() bool {
+// ended reports whether the member is stopping, or has applied its own removal.
+func (g *removalGuard) ended() bool {
 	m := g.member.Load()
-	return m != nil && !m.IsMemberExist(m.MemberID())
+	if m == nil {
+		return false
+	}
+	select {
+	case <-m.StoppingNotify():
+		return true
+	default:
+		return !m.IsMemberExist(m.MemberID())
+	}
 }
 
-// catch is deferred. It turns a removed member's panic into the answer of a member that has stopped.
+// catch is deferred. It turns the panic of such a member into the answer of a member that has stopped.
 func (g *removalGuard) catch(err *error) {
-	if g.removed() && recover() != nil {
+	if g.ended() && recover() != nil {
 		*err = rpctypes.ErrGRPCStopped
 	}
 }

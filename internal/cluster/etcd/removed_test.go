@@ -24,3 +24,15 @@ func TestStatusOfRemovedMember(t *testing.T) {
 		t.Errorf("the status of a removed member: %v", err)
 	}
 }
+
+// A member that has stopped has closed its database, and still has clients. The process survives their requests.
+func TestStatusOfStoppedMember(t *testing.T) {
+	p := serve(t)
+	asked := pb.NewMaintenanceClient(found(t, p).c.ActiveConnection())
+	member := p.srv.(*Server)
+	member.Interrupt()
+	<-member.e.Server.StopNotify()
+	if _, err := asked.Status(t.Context(), &pb.StatusRequest{}); status.Code(err) != codes.Unavailable {
+		t.Errorf("the status of a stopped member: %v", err)
+	}
+}

@@ -20,10 +20,11 @@ const trustKey = root + "trust/ca"
 
 // secretHolders has a decoder for each prefix whose records have secrets.
 var secretHolders = map[string]func([]byte) (registry.SecretHolder, error){
-	"secrets/":       decodeHolder[registry.Secrets],
-	"check-secrets/": decodeHolder[registry.CheckSecrets],
-	"fence-devices/": decodeHolder[registry.FenceDevice],
-	"archives/":      decodeHolder[registry.Archive],
+	"secrets/":        decodeHolder[registry.Secrets],
+	"check-secrets/":  decodeHolder[registry.CheckSecrets],
+	"fence-devices/":  decodeHolder[registry.FenceDevice],
+	"address-agents/": decodeHolder[registry.AddressAgents],
+	"archives/":       decodeHolder[registry.Archive],
 }
 
 func decodeHolder[T registry.SecretHolder](stored []byte) (registry.SecretHolder, error) {

@@ -220,5 +220,21 @@ func (s *Server) HandOver(ctx context.Context, id uint64) error {
 // ID is the member's number.
 func (s *Server) ID() uint64 { return uint64(s.e.Server.MemberID()) }
 
-// Close ends the member.
-func (s *Server) Close() { s.e.Close() }
+// Close ends the member. etcd gives its clients some seconds to finish, even if the member has stopped and can answer nothing.
+// The next member need not wait for that, because it needs only the files and the ports.
+func (s *Server) Close() {
+	select {
+	case <-s.e.Server.StoppingNotify():
+	default:
+		s.e.Close()
+		return
+	}
+	<-s.e.Server.StopNotify()
+	go s.e.Close()
+	for _, l := range s.e.Clients {
+		l.Close()
+	}
+	for _, l := range s.e.Peers {
+		l.Close()
+	}
+}

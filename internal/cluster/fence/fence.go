@@ -41,12 +41,14 @@ var agentName = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
 
 // The options that an agent may get. It runs as root, and others name a program or a file to write, or let a silent device count as off.
 var (
-	secretOptions = []string{"password", "hexadecimal_kg", "community", "snmp_priv_passwd"}
+	passwords     = []string{"password", "snmp_priv_passwd"}
+	secretOptions = append([]string{"hexadecimal_kg", "community"}, passwords...)
 	plainOptions  = []string{"auth", "cipher", "identity_file", "inet4_only", "inet6_only", "ip", "ipport", "lanplus", "login_timeout", "plug", "power_timeout", "power_wait",
 		"privlvl", "redfish_uri", "shell_timeout", "snmp_auth_prot", "snmp_priv_prot", "snmp_sec_level", "snmp_version", "ssh", "ssl", "ssl_insecure",
 		"ssl_secure", "switch", "systems_uri", "target", "username"}
 	// Some agents put these values into a command line without quotes.
 	plainValue = regexp.MustCompile(`^[\w/\[:][\w./:@,%+\[\]-]*$`)
+	hexValue   = regexp.MustCompile(`^(0[xX])?[[:xdigit:]]+$`)
 )
 
 // Check says why a device can't be used.
@@ -60,6 +62,8 @@ func Check(d client.FenceDevice) error {
 			return fmt.Errorf("the option %.40q is not allowed: choose from %s", name, strings.Join(slices.Concat(plainOptions, secretOptions), ", "))
 		case len(value) > maxValue || strings.ContainsFunc(value, unicode.IsControl):
 			return fmt.Errorf("the option %s is not valid: give one line of at most %d bytes", name, maxValue)
+		case name == "hexadecimal_kg" && !hexValue.MatchString(value):
+			return fmt.Errorf("the option %s is not valid: give only hexadecimal digits", name)
 		case !secret && !plainValue.MatchString(value):
 			return fmt.Errorf("the option %s is not valid: give one word, without quotes or a leading hyphen", name)
 		}
@@ -68,9 +72,16 @@ func Check(d client.FenceDevice) error {
 }
 
 // Public returns a device without its secrets.
-func Public(d client.FenceDevice) client.FenceDevice {
+func Public(d client.FenceDevice) client.FenceDevice { return without(d, secretOptions) }
+
+// IsSame reports whether two devices differ at most in their passwords. Any other option may select another machine.
+func IsSame(a, b client.FenceDevice) bool {
+	return a.Agent == b.Agent && maps.Equal(without(a, passwords).Options, without(b, passwords).Options)
+}
+
+func without(d client.FenceDevice, options []string) client.FenceDevice {
 	d.Options = maps.Collect(maps.All(d.Options))
-	maps.DeleteFunc(d.Options, func(name, _ string) bool { return slices.Contains(secretOptions, name) })
+	maps.DeleteFunc(d.Options, func(name, _ string) bool { return slices.Contains(options, name) })
 	return d
 }
 
@@ -95,10 +106,11 @@ func Run(ctx context.Context, d client.FenceDevice, action Action) (off bool, _ 
 		return false, fmt.Errorf("%s is not installed: install the package fence-agents on both servers", d.Agent)
 	case ctx.Err() != nil:
 		return false, fmt.Errorf("%s got no answer in time: check the device's address, network and power", d.Agent)
-	case action == Status && cmd.ProcessState.ExitCode() == exitOff && stdout.lastLine(client.FenceDevice{}) == "Status: OFF":
+	case action == Status && cmd.ProcessState.ExitCode() == exitOff && stdout.lastLine() == "Status: OFF":
 		return true, nil
 	default:
-		return false, fmt.Errorf("%s has failed (%.200s): check the device's address, user and password", d.Agent, cmp.Or(stderr.lastLine(d), err.Error()))
+		why := cmp.Or(stderr.lastError(), stdout.lastError(), stderr.lastLine(), err.Error())
+		return false, fmt.Errorf("%s has failed (%.200s): check the device's address, user and password", d.Agent, redact(why, d))
 	}
 }
 
@@ -111,20 +123,38 @@ func (t *tail) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// logPrefix is the time and the level with which an agent begins a message.
-var logPrefix = regexp.MustCompile(`^[\d :,-]+ [A-Z]+: `)
+var (
+	// errorLine matches what an agent logs as an error, after the time. Its further lines are advice.
+	errorLine = regexp.MustCompile(`(?m)^(?:[\d :,-]+ (?:ERROR|CRITICAL): |Failed: )(?:Failed: )?(.+)`)
+	// noiseLine matches the warnings of Python, the source code that it quotes, and the advice to read the agent's usage.
+	noiseLine = regexp.MustCompile(`^\s|^\S+:\d+: \w*Warning: |'-h' for usage`)
+)
 
-// lastLine leaves out the secrets of a device, and the advice to read the agent's usage.
-func (t tail) lastLine(d client.FenceDevice) (last string) {
-	for line := range strings.Lines(string(t)) {
-		if !strings.Contains(line, "'-h' for usage") {
-			last = cmp.Or(strings.TrimSpace(line), last)
+// lastError returns the last message that an agent has marked as an error.
+func (t tail) lastError() (last string) {
+	for _, match := range errorLine.FindAllSubmatch(t, -1) {
+		if !noiseLine.Match(match[1]) {
+			last = strings.TrimSpace(string(match[1]))
 		}
 	}
+	return last
+}
+
+func (t tail) lastLine() (last string) {
+	for line := range strings.Lines(string(t)) {
+		if !noiseLine.MatchString(line) {
+			last = strings.TrimSpace(line)
+		}
+	}
+	return last
+}
+
+// redact removes the secrets of a device from a text, and its control characters.
+func redact(text string, d client.FenceDevice) string {
 	for _, name := range secretOptions {
 		if secret := strings.TrimSpace(d.Options[name]); secret != "" {
-			last = strings.ReplaceAll(last, secret, "…")
+			text = strings.ReplaceAll(text, secret, "…")
 		}
 	}
-	return strings.Join(strings.FieldsFunc(logPrefix.ReplaceAllString(last, ""), unicode.IsControl), " ")
+	return strings.Join(strings.FieldsFunc(text, unicode.IsControl), " ")
 }

@@ -60,7 +60,7 @@ func (t *findings) lanRules() (list []condition.Finding) {
 // blockedRule finds a bridge or a switch that is known to be down between the guest and its clients.
 func (t *findings) blockedRule(health []client.Component) (list []condition.Finding) {
 	for _, c := range health {
-		bridge := c.Kind == client.KindBridge && c.Host == t.primary.name
+		bridge := client.LeadsToLAN(c.Kind) && c.Host == t.primary.name
 		failsHere := c.Kind == client.KindSwitch && t.checks[c.Subject()][t.primary.name].Trouble != ""
 		if c.State == client.Down && (failsHere || bridge && !t.reach().proven) {
 			list = append(list, condition.Finding{Kind: condition.CutOff, Subject: c.Name, Host: t.primary.name, Cause: c.Subject(),
@@ -102,6 +102,10 @@ func (t *findings) takeoverRules(o *observer) (list []condition.Finding) {
 			add(condition.TakeoverUnproven, subject, "may be cut off from "+t.lanName(in), a.Detail)
 		case client.DoubtUnrehearsed:
 			add(condition.Unrehearsed, subject, "can't test its way to "+t.lanName(in), a.Detail)
+			if t.isRouted(in) {
+				list[len(list)-1].Summary = "nothing shows that the network would follow the guest to " + o.name
+				list[len(list)-1].Remedy = fmt.Sprintf("At a provider, run tandem address set. With BGP, test a failover, and then run tandem ft accept %s.", t.vm.Name)
+			}
 		}
 	}
 	return list
@@ -123,6 +127,9 @@ func (t *findings) takeoverProof(o *observer) condition.Takeover {
 
 // takeoverIn says whether the guest would be reached in a segment if it ran on a host.
 func (t *findings) takeoverIn(o *observer, in registry.Segment) client.Answer {
+	if t.isRouted(in) {
+		return t.routedTakeover(o, in)
+	}
 	a := t.attachment(o, in)
 	_, seen := t.sighting(in)
 	neverPassed := o.find(client.TestFrames, in).At.IsZero() || slices.Contains(t.proof.Suspects, o.name)

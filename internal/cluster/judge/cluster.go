@@ -40,8 +40,11 @@ func ComponentRule(components []client.Component) (list []condition.Finding) {
 
 // clusterConditions lists the conditions that are about no single VM.
 func (y Survey) clusterConditions(v *View, voters []string) client.Conditions {
-	found := slices.Concat(ComponentRule(v.Components), y.spaceRule(v), y.lossRule(), y.expiryRules(), y.targetRule(), y.fenceRule(), y.upgradeRule())
+	found := slices.Concat(ComponentRule(v.Components), y.spaceRule(v), y.lossRule(), y.expiryRules(), y.targetRule(), y.fenceRule(), y.orderRules(), y.upgradeRule(), y.rotationRule())
 	for _, h := range y.nodes {
+		if !slices.ContainsFunc(found, func(f condition.Finding) bool { return f.Kind == condition.SplitBrain }) {
+			found = append(found, SplitRule(y.snapshot.Alive[h.Name].Health)...)
+		}
 		host := client.Subject(client.KindHost, h.Name)
 		switch state, needs := y.Maintenance(h, voters); state {
 		case client.MaintenanceEntering:
@@ -55,6 +58,22 @@ func (y Survey) clusterConditions(v *View, voters []string) client.Conditions {
 	list := condition.List("", found)
 	y.snapshot.Noted.Apply(list, y.now)
 	return list
+}
+
+// SplitRule finds what a server's roll call has shown. The report may be nil.
+func SplitRule(r *registry.Report) []condition.Finding {
+	if r == nil || r.Split == "" {
+		return nil
+	}
+	return []condition.Finding{{Kind: condition.SplitBrain, Summary: "there is a second cluster with the same VMs", Evidence: r.Split}}
+}
+
+// rotationRule announces the rotation that ends an upgrade.
+func (y Survey) rotationRule() []condition.Finding {
+	if !y.snapshot.IsRotationDue() {
+		return nil
+	}
+	return []condition.Finding{{Kind: condition.RotationDue, Summary: "the cluster replaces its CA once all machines have been up for ten minutes, and releases before 0.9 can't join after that"}}
 }
 
 // wasNoted reports whether the cluster has had a condition until now.
@@ -81,6 +100,7 @@ func (y Survey) Maintenance(h client.Node, voters []string) (state client.Mainte
 	if needs == "" && observe.IsEvacuating(s, h.Name) {
 		needs = "its disks and snapshots are being copied"
 	}
+	needs = client.Joined(needs, y.entranceNeeds(h.Name))
 	if y.isNeededForQuorum(h, voters) {
 		needs = client.Joined(needs, "etcd would lose its quorum without it")
 	}

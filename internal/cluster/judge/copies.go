@@ -27,10 +27,10 @@ func copyRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
 
 	switch plan.Word {
 	case cluster.NotRunning:
-		switch {
+		switch cannotStart := f.due && plan.Hold == cluster.NoHost; {
 		case f.unasked && (i.FT || i.Spec.HasCheck()):
 			add(condition.PoweredOff, "the guest powered off, and nobody asked for that")
-		case !i.Power || i.Off():
+		case !i.Power || i.Off() && !cannotStart:
 			add(condition.Off, "the VM is not running", why)
 		default:
 			add(condition.NotRunning, "the VM is not running", lost, why)
@@ -94,7 +94,7 @@ var remedies = map[cluster.Constraint]string{
 	cluster.Unfit:          "Repair the network or the storage of {host}.",
 	cluster.SameDomain:     "Add a server in another failure domain, or run tandem set {vm} --spread prefer.",
 	cluster.SameGroup:      "Add a server, or change the groups with tandem set {vm} --group.",
-	cluster.NoMemory:       "Stop a VM on {host}, or lower the --memory of {vm}.",
+	cluster.NoMemory:       "Stop a VM on {host}, lower the --memory of {vm}, or offer more with tandem node --memory. A VM needs 128M beside its own.",
 	cluster.NoCPU:          "Stop a VM on {host}, or lower the --cpus of {vm}.",
 	cluster.NoSpace:        "Delete snapshots or old disks on {host}, or enlarge its file system.",
 }

@@ -109,7 +109,7 @@ func (t *findings) usedSegments() (list []registry.Segment) {
 	})
 	tagged := slices.DeleteFunc(slices.Clone(t.primary.asked.Addresses), func(a registry.GuestAddress) bool { return a.VLAN == 0 })
 	for card, c := range t.cards {
-		if _, isTap := c.Tap(); !isTap || c.Down {
+		if _, isTap := c.Tap(); !isTap && !t.isRouted(registry.Segment{Card: card}) || c.Down {
 			continue
 		}
 		before := len(list)
@@ -130,8 +130,11 @@ func (t *findings) usedSegments() (list []registry.Segment) {
 // usable reports whether clients could use an address. A guest that gets none from DHCP still has link-local ones.
 func usable(ip netip.Addr) bool { return ip.IsGlobalUnicast() }
 
-// lacksBridge reports whether a host's own check of a card's bridge fails.
+// lacksBridge reports whether a host's own check of a card's bridge or uplink fails.
 func (t *findings) lacksBridge(host string, card int) bool {
+	if t.isRouted(registry.Segment{Card: card}) {
+		return t.uplinkTrouble(host) != ""
+	}
 	bridge, has := t.cards[card].Bridge()
 	return has && t.checks[client.Subject(client.KindBridge, bridge)][host].Trouble != ""
 }
@@ -177,6 +180,10 @@ func (t *findings) components() (list []client.Component) {
 // tap is the state of the path from a card's tap on one host to the LAN.
 func (t *findings) tap(o *observer, card int) client.Component {
 	cfg, _ := t.cards[card].Tap()
+	suspects := "that host's firewall and the MAC filters of its switch port"
+	if routed, is := t.cards[card].Route(); is {
+		cfg.Name, suspects = routed.Device(), "that the network lets that host use the guest's address"
+	}
 	c := client.Component{Kind: client.KindTap, Name: cfg.Name + " on " + o.name, Host: o.name, State: client.Up}
 	for _, in := range t.segments {
 		if in.Card != card {
@@ -196,8 +203,8 @@ func (t *findings) tap(o *observer, card int) client.Component {
 		c.State = client.Unknown
 	default:
 		c.State, c.Since = client.Down, bar.Since
-		c.Detail = fmt.Sprintf("the guest was cut off when it last ran on %s: check that host's firewall and the MAC filters of its switch port, "+
-			"and then try again with tandem migrate %s --to %[1]s", o.name, t.vm.Name)
+		c.Detail = fmt.Sprintf("the guest was cut off when it last ran on %s: check %s, "+
+			"and then try again with tandem migrate %s --to %[1]s", o.name, suspects, t.vm.Name)
 	}
 	return c
 }

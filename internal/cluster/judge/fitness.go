@@ -40,7 +40,7 @@ func needsOf(s client.Spec) (list []need) {
 	longer := max(hang-time.Duration(replica.DefaultHangTimeout), 0)
 	for key, t := range TargetsOf([]client.VM{{Spec: s}}) {
 		switch t.Kind {
-		case client.KindBridge:
+		case client.KindBridge, client.KindUplink:
 			list = append(list, need{key, bridgeGrace})
 		case client.KindSwitch:
 			list = append(list, need{key, RemoteGrace})
@@ -81,7 +81,7 @@ func (y Survey) ObserveFitness(v client.VM, in *cluster.Instance) {
 // failsEverywhere reports whether all hosts find a bridge cut off. Then the fault is not theirs, and a doubtful backup is
 // better than none. That does not hold for the other needs, because no copy starts without them.
 func (y Survey) failsEverywhere(subject string) bool {
-	return client.KindOf(subject) == client.KindBridge && len(y.checks[subject]) > 1 && y.judge(client.Component{}, subject).State == client.Down
+	return client.LeadsToLAN(client.KindOf(subject)) && len(y.checks[subject]) > 1 && y.judge(client.Component{}, subject).State == client.Down
 }
 
 func hasProtectedBackup(in *cluster.Instance) bool {

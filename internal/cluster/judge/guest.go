@@ -18,7 +18,7 @@ import (
 
 // guestRules find out whether the guest itself works, whatever lies between it and its clients.
 func (t *findings) guestRules() []condition.Finding {
-	return slices.Concat(t.addressRule(), t.rivalRule(), t.checkRules())
+	return slices.Concat(t.withRoutedRemedy(t.addressRule()), t.unusedRule(), t.rivalRule(), t.checkRules())
 }
 
 // unanswered is a finding that the guest does not answer. After a start, that says only that it is still booting.
@@ -157,7 +157,7 @@ func (t *findings) addressRule() []condition.Finding {
 	case a.pending:
 		return t.unanswered(t.pending("the guest is being asked for its addresses"))
 	case len(a.now) > 0:
-	case slices.ContainsFunc(t.cards, isBridged):
+	case slices.ContainsFunc(t.cards, isAsked):
 		found := t.unanswered(condition.Finding{Kind: condition.NoAddress, Summary: "the guest has answered at no address, or only at a link-local one"})
 		if t.proof.Unwell {
 			found = append(found, t.unanswered(condition.Finding{Kind: condition.NotRecovered, Summary: "the guest was down, and has not answered since"})...)
@@ -176,9 +176,11 @@ func (t *findings) addressRule() []condition.Finding {
 
 func isConnected(c site.Card) bool { return c.Network != "none" && !c.Down }
 
-func isBridged(c site.Card) bool {
+// isAsked reports whether the hosts can ask the guest for its addresses on a card.
+func isAsked(c site.Card) bool {
 	_, has := c.Bridge()
-	return has && !c.Down
+	_, routed := c.Route()
+	return (has || routed) && !c.Down
 }
 
 func joinAddresses(list []netip.Addr) string {

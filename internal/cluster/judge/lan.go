@@ -21,6 +21,8 @@ import (
 func (t *findings) attachment(o *observer, in registry.Segment) client.Answer {
 	frames := o.find(client.TestFrames, in)
 	switch {
+	case t.isRouted(in):
+		return t.routedAttachment(o, in)
 	case frames.Passes():
 		return yes("", frames.At)
 	case frames.Result == "":
@@ -73,6 +75,9 @@ func (t *findings) isLiveWitness(name string) bool {
 }
 
 func (t *findings) lanName(in registry.Segment) string {
+	if t.isRouted(in) {
+		return "the network"
+	}
 	if vlan := cmp.Or(in.VLAN, t.cards[in.Card].VLAN); vlan != 0 {
 		return fmt.Sprintf("VLAN %d", vlan)
 	}
@@ -164,6 +169,9 @@ func (t *findings) sighting(in registry.Segment) (client.Answer, bool) {
 			}
 		}
 	}
+	if f := t.primary.find(client.TestWitness, in); f.Passes() {
+		return yes("it answers the witness", f.At), true
+	}
 	if f := t.primary.find(client.TestGuestMAC, in); f.Passes() {
 		return yes(fmt.Sprintf("it answers its own host, %s, and its card reaches %s", t.primary.name, f.Station.IP), f.At), true
 	}
@@ -172,6 +180,9 @@ func (t *findings) sighting(in registry.Segment) (client.Answer, bool) {
 
 // cutOff finds a question that the guest answers on its primary's host, but not over the LAN, although the other end works.
 func (t *findings) cutOff(in registry.Segment) (reach, bool) {
+	if t.isRouted(in) {
+		return t.routedCutOff(in)
+	}
 	p := t.primary
 	shown := func(o *observer, test client.Test, what string) (reach, bool) {
 		r := reach{Answer: no(what)}
@@ -225,9 +236,12 @@ func (t *findings) unseen(in registry.Segment) client.Answer {
 	}
 	doubt := unknown(client.DoubtPath, text+", so a switch port may lack "+t.lanName(in)+" or filter the guest's MAC address")
 	asGuest := p.find(client.TestGuestMAC, in)
+	if t.isRouted(in) { // the witness's probes stand for that test
+		doubt.Detail, asGuest = text+routedSuspects, p.find(client.TestWitness, in)
+	}
 	_, barred := t.proof.Barred[p.name]
 	pending := asGuest.Result != "" && !asGuest.Steady
-	missed := asGuest.Result == client.Failed || barred || slices.Contains(t.proof.Suspects, p.name)
+	missed := asGuest.Result == client.Failed || t.isRouted(in) && asGuest.Unsuccessful() || barred || slices.Contains(t.proof.Suspects, p.name)
 	hearsOthers := p.find(client.TestNeighbour, in).Passes() || p.find(client.TestBroadcasts, in).Passes()
 	if t.given.IsValid() && !hearsOthers { // the operator has said that there are clients
 		missed = missed || p.find(client.TestFrames, in).Unsuccessful()

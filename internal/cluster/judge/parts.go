@@ -25,6 +25,7 @@ var partKinds = map[string]client.ConditionKind{
 	client.KindDrive:  condition.DriveDown,
 	client.KindSwitch: condition.SwitchDown,
 	client.KindBridge: condition.BridgeDown,
+	client.KindUplink: condition.UplinkDown,
 	client.KindTap:    condition.TapDown,
 	client.KindEtcd:   condition.ClaimFails,
 }
@@ -113,13 +114,16 @@ func (y Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Compon
 	return append(disks, stores...)
 }
 
-// network lists a VM's switch, or the bridge on the host of each copy.
+// network lists a VM's switch, or the bridge or uplink on the host of each copy.
 func (y Survey) network(i *client.VMInfo, f Facts) (list []client.Component) {
 	for _, address := range specs.ServersOf(i.Spec, site.Card.SwitchServer) {
 		list = append(list, y.serverFor(i, client.KindSwitch, address))
 	}
 	for _, bridge := range specs.ServersOf(i.Spec, site.Card.Bridge) {
 		list = append(list, y.onEachHost(i, f, client.Component{Kind: client.KindBridge, Name: bridge})...)
+	}
+	for _, t := range UplinksOf(i.Spec) {
+		list = append(list, y.onEachHost(i, f, client.Component{Kind: t.Kind, Name: t.Name})...)
 	}
 	return list
 }

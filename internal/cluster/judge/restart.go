@@ -104,8 +104,8 @@ func (t *findings) whyReboot(list client.Conditions) string {
 			continue
 		}
 		failing := list.Where(func(k client.Condition) bool { return k.Kind == condition.CheckFailing && k.Subject == c.name })
-		// A guest that has lost its address may only miss its DHCP server.
-		if len(failing) > 0 && f.Result == client.Failed && !list.Has(condition.GuestSilent, condition.NoAddress) {
+		// A guest that has lost its address may only miss its DHCP server, unless that is its own gateway.
+		if len(failing) > 0 && f.Result == client.Failed && (t.isRouted(f.Segment()) || !list.Has(condition.GuestSilent, condition.NoAddress)) {
 			return failing[0].Text()
 		}
 		if f.Result == client.Impossible && slices.Contains(t.proof.Checks, c.digest) && t.isSilent(list) {

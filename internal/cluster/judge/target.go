@@ -19,7 +19,7 @@ const (
 	FailuresToReport = 2
 )
 
-// Target is a store, switch, bridge or drive to check.
+// Target is a store, switch, bridge, uplink or drive to check.
 type Target struct {
 	Kind, Name string
 	Address    string   // as a VM has it, with the parameters for TLS
@@ -50,6 +50,9 @@ func TargetsOf(vms []client.VM) map[string]Target {
 			if bridge, ok := card.Bridge(); ok {
 				add(client.KindBridge, bridge, "")
 			}
+		}
+		for _, t := range UplinksOf(v.Spec) {
+			add(t.Kind, t.Name, t.Address)
 		}
 	}
 	return all

@@ -3,9 +3,17 @@
 package judge
 
 import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
@@ -39,26 +47,91 @@ func (y Survey) survives(i *client.VMInfo, f Facts) string {
 		return ""
 	}
 	primary := i.Primary.Node
+	forwarded := i.Conditions.Where(func(c client.Condition) bool {
+		return c.Kind == condition.AddressMoving || c.Kind == condition.AddressElsewhere
+	})
+	_, routed := vmspec.Route(i.Spec)
 	faults := i.Conditions.Where(func(c client.Condition) bool {
-		return condition.Withholds(c) && condition.Of(c.Kind).Affects&condition.Failover != 0 && c.Kind != condition.NoArbiter
+		mayStay := routed && c.Kind == condition.Unrehearsed && !condition.Accepted(c) // the address may, after a failover
+		return mayStay || condition.Withholds(c) && condition.Of(c.Kind).Affects&condition.Failover != 0 && c.Kind != condition.NoArbiter
 	})
 	switch {
 	case f.Plan.Backups == 0 || i.Backup == nil:
 		return "not the loss of " + primary + ", because no backup is ready"
+	case len(forwarded) > 0:
+		return "perhaps not the loss of the server that forwards " + forwarded[0].Subject + " to " + primary
 	case len(faults) > 0:
 		return "perhaps not the loss of " + primary + ": " + faults[0].Summary
 	case y.snapshot.Claims[i.Name].Reserved:
 		text := "the loss of " + i.Backup.Node + " by itself, and that of " + primary
-		if trouble, _ := y.snapshot.FenceTrouble(primary); trouble == "" {
+		if y.canBeFenced(primary) {
 			text += " by itself if its fence device still has power, or else"
 		}
-		return text + " after tandem cluster dead"
+		text += " after tandem cluster dead"
+		if pause := y.snapshot.Alive[i.Backup.Node].Fence.Pause; pause > 0 {
+			text += fmt.Sprintf("; because of the fence device, clients may wait for up to about %.0f s", math.Ceil(pause.Seconds()))
+		}
+		return text
 	case i.Conditions.Has(condition.NoArbiter):
 		return "the loss of a server only after tandem cluster dead"
 	case len(i.SinglePoints) > 0:
 		return "the loss of any one machine by itself, apart from those that it depends on"
 	}
 	return "the loss of any one machine by itself"
+}
+
+// fenceProof says how a backup would take over from a primary that holds the tie-breaker. It is empty if that needs an operator.
+func (y Survey) fenceProof(vm string) string {
+	if y.snapshot == nil {
+		return ""
+	}
+	if cl := y.snapshot.Claims[vm]; cl.Reserved && y.canBeFenced(cl.Node) {
+		return "takes over once the fence device confirms that " + cl.Node + " is off"
+	}
+	return ""
+}
+
+// canBeFenced reports whether the other server would switch a server off if that were lost now.
+func (y Survey) canBeFenced(host string) bool {
+	trouble, _ := y.snapshot.FenceTrouble(host)
+	return trouble == "" && !y.hasLoneVM(host)
+}
+
+// hasLoneVM reports whether a server runs a VM with fault tolerance that has no tie-breaker. It is then not switched off.
+func (y Survey) hasLoneVM(host string) bool {
+	s := y.snapshot
+	return slices.ContainsFunc(s.VMs, func(v client.VM) bool {
+		return v.FT && s.Copies[v.Name][host].Alive && s.Claims[v.Name].Node == host && !s.Claims[v.Name].Reserved
+	})
+}
+
+// OrderRule finds what a server has done through the other's fence device. It needs no etcd.
+func OrderRule(by string, o registry.FenceOrder) []condition.Finding {
+	if o.Host == "" {
+		return nil
+	}
+	f := condition.Finding{Kind: condition.FenceUnconfirmed, Subject: o.Host, Summary: o.Text(by), Evidence: o.Trouble}
+	if o.Off {
+		f.Kind = condition.Fenced
+	}
+	return []condition.Finding{f}
+}
+
+// OrderItems is OrderRule for the messages of a server that can't use etcd.
+func OrderItems(by string, o registry.FenceOrder, now time.Time) (items []notify.Item) {
+	for _, c := range condition.List("", OrderRule(by, o)) {
+		items = append(items, otherItem(c, now))
+	}
+	return items
+}
+
+func (y Survey) orderRules() (list []condition.Finding) {
+	for _, h := range y.nodes {
+		if r := y.reports[h.Name]; r != nil && (!r.Order.Off || !y.alive[r.Order.Host]) {
+			list = append(list, OrderRule(h.Name, r.Order)...)
+		}
+	}
+	return list
 }
 
 // fenceRule finds the fence devices that would not be used. One that nobody has asked lately stays as it was.

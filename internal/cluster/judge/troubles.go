@@ -28,7 +28,7 @@ func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (l
 		if i.Deleted {
 			continue
 		}
-		if i.Power && !i.Off() {
+		if ShouldRun(&i) {
 			isGuarded := i.FT && hasBeenPaired(&i, l)
 			if isGuarded {
 				guarded = append(guarded, i.Name)
@@ -215,6 +215,9 @@ func whenMuted(item notify.Item, list client.Conditions) string {
 	}
 	return ""
 }
+
+// ShouldRun reports whether a VM is expected to serve. That includes one that has powered off and can't be started again.
+func ShouldRun(i *client.VMInfo) bool { return i.Power && (!i.Off() || isNotRunning(i)) }
 
 // IsDown reports whether a VM should run and serves nobody, and nobody has muted that.
 func IsDown(i *client.VMInfo) bool {

@@ -99,7 +99,7 @@ func (v *View) outageSubjects() map[string]client.Component {
 	}
 	for _, i := range v.VMs {
 		for _, c := range i.Health {
-			if c.Kind != client.KindDisk && c.Kind != client.KindBridge && c.Kind != client.KindDrive && !listedWhileFailed(c.Kind) {
+			if c.Kind != client.KindDisk && !client.LeadsToLAN(c.Kind) && c.Kind != client.KindDrive && !listedWhileFailed(c.Kind) {
 				continue
 			}
 			switch {

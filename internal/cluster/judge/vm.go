@@ -32,6 +32,7 @@ type Facts struct {
 	noted       condition.Memory
 	voters      []string // hosts that have a vote in the embedded etcd
 	unasked     bool     // its guest has powered off, and nobody asked for that
+	due         bool     // it should run, even if its last primary has powered off
 	puttingBack bool
 	alarms      registry.Alarms
 	setAside    string
@@ -44,7 +45,7 @@ func FactsOf(s *registry.Snapshot, v client.VM, voters []string) Facts {
 	if c := f.copies[s.Claims[v.Name].Node]; c.Alive {
 		f.Primary = c
 	}
-	f.unasked, f.alarms = poweredOffUnasked(s, v), s.States[v.Name].Alarms
+	f.unasked, f.due, f.alarms = poweredOffUnasked(s, v), observe.IsOn(s, v), s.States[v.Name].Alarms
 	_, f.puttingBack = s.TaskOf(v.Name, client.TaskPutBack)
 	if len(specs.ReplicatedDisks(v.Spec)) > 0 && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) == 0 {
 		f.away = observe.WhereDisksAre(s, v)
@@ -71,10 +72,12 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	i.Address = t.shownAddress(i.Address)
 
 	found := slices.Concat(copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), t.conflictRule(), partRule(i),
-		waitingRule(f), y.tieRules(i, f), t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health), t.hindranceRules(f), guestSpaceRule(i, f), alarmRule(i, f))
-	proofs := condition.Proofs{Guest: t.guestProof()}
+		waitingRule(f), y.tieRules(i, f), t.addressRules(i), t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health), t.hindranceRules(f), guestSpaceRule(i, f), alarmRule(i, f))
+	proofs := condition.Proofs{Guest: t.guestProof(), Fence: y.fenceProof(i.Name)}
 	for _, b := range i.Backups() {
-		if b.State == cluster.Protected.String() {
+		// Beside a primary that runs, a silent host may only have lost its daemon. Otherwise its last report says nothing.
+		lostWithHost := f.Plan.Word == cluster.NotRunning && isDown(i, client.Subject(client.KindHost, b.Node))
+		if b.State == cluster.Protected.String() && !lostWithHost {
 			o := t.host(b.Node)
 			found = append(found, t.takeoverRules(o)...)
 			proofs.Backups = append(proofs.Backups, t.takeoverProof(o))

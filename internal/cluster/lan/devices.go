@@ -13,10 +13,11 @@ import (
 
 // device is a network interface of this machine.
 type device struct {
-	name   string
-	mac    vswitch.MAC
-	bridge string // that it is a port of
-	uplink bool   // it connects that bridge to the LAN
+	name     string
+	mac      vswitch.MAC
+	bridge   string // that it is a port of
+	isBridge bool   // its ARP packets have arrived at one of its ports before
+	uplink   bool   // it connects that bridge to the LAN
 
 	// active says that frames which arrive here count. The socket also sees those that a bond or a bridge is about to
 	// drop, and an answer through such a port would draw this machine's traffic to it. What a bond accepts arrives again on the bond.
@@ -52,7 +53,7 @@ func devicesOf(links []netlink.Link, forwards func(port string) bool) map[int]de
 	all := map[int]device{}
 	for _, l := range links {
 		a := l.Attrs()
-		d := device{name: a.Name, active: len(a.HardwareAddr) == len(vswitch.MAC{})}
+		d := device{name: a.Name, isBridge: l.Type() == "bridge", active: len(a.HardwareAddr) == len(vswitch.MAC{})}
 		copy(d.mac[:], a.HardwareAddr)
 		switch master := byIndex[a.MasterIndex]; {
 		case master == nil:

@@ -38,6 +38,7 @@ type Port struct {
 
 	mu      sync.Mutex
 	waiting map[question][]chan struct{}
+	replies map[string]time.Time // by machine; see Responded
 }
 
 // question is what an answer is recognized by.
@@ -50,7 +51,7 @@ type question struct {
 	bridge     string // at whose uplink the answer must arrive; empty if that does not matter
 }
 
-// ARP is an ARP packet that has arrived at a port of a bridge.
+// ARP is an ARP packet that has arrived. Its Bridge is empty unless the device is a port of one.
 type ARP struct {
 	Bridge, Device    string
 	VLAN              uint16
@@ -158,10 +159,13 @@ func (p *Port) handle(frame []byte, index int, vlan uint16) {
 		return
 	}
 	if e, is := vswitch.ParseEcho(frame); is {
+		if e.Reply && d.uplink {
+			p.noteReply(e.Host)
+		}
 		p.reflect(e, index, d.mac, vlan)
 		return
 	}
-	if ip, has := vswitch.SourceIPv4(frame); has && d.bridge != "" && vswitch.IsARP(frame) {
+	if ip, has := vswitch.SourceIPv4(frame); has && !d.isBridge && vswitch.IsARP(frame) {
 		p.overhear(ARP{d.bridge, d.name, vlan, vswitch.MAC(frame[6:]), netip.AddrFrom4(ip), d.uplink, vswitch.MAC(frame) == vswitch.Broadcast})
 	}
 	b, ping := vswitch.Answer(frame)

@@ -46,7 +46,8 @@ func (n *Node) newControllers() *controllers {
 		{Name: "view", Wakes: on(changed), Every: second, Vital: true, Pass: cs.connected(cs.confirmView)},
 		{Name: "times", Wakes: on(changed), Every: second, Pass: cs.connected(presence.NewFollower(n.local, n.records, n.peers).Keep)},
 		{Name: "voters", Wakes: on(&n.member.Connected), Every: second, Pass: observing(n.member.CheckVoters)},
-		{Name: "rival", Wakes: on(changed), Every: 5 * second, Pass: observing(n.member.FindRival)},
+		{Name: "roll call", Wakes: on(&n.member.Connected), Every: second, Pass: n.member.CallRoll},
+		{Name: "keyring", Wakes: on(changed), Every: second, Pass: n.member.Remember},
 		{Name: "guard", Every: second, Pass: cs.connected(n.member.SaveProgress)},
 		{Name: "certificates", Wakes: on(changed), Every: 2 * second, Pass: n.member.KeepCertificates},
 		{Name: "links", Every: tick, Pass: observing(n.health.NewLinkChecks())},
@@ -67,16 +68,15 @@ func (n *Node) newControllers() *controllers {
 	if n.local.Witness {
 		return cs
 	}
+	cs.ends = append(cs.ends, n.entrance.End)
 	for _, c := range (controller.Table{
 		{Name: "lease", Every: second, Pass: cs.connected(cs.renew)},
 		{Name: "report", Wakes: on(&cs.found), Every: second, Vital: true, Pass: cs.connected(cs.report)},
 		{Name: "replicas", Wakes: on(&n.local.Kicks), Every: tick, Vital: true, Pass: cs.keepReplicas},
-		{Name: "reservations", Wakes: on(changed, &cs.polled), Every: second, Pass: cs.connected(n.ties.Agree)},
-		{Name: "tie-breaker", Wakes: on(&n.local.Kicks), Every: second, Pass: n.ties.Use},
-		{Name: "waiting backups", Every: second, Pass: n.ties.NewLookout(n.health.StillRunning)},
-		{Name: "promises", Every: second, Pass: observing(n.fencer.Ask)},
-		{Name: "fencing", Every: second, Pass: observing(n.fencer.Fence)},
-		{Name: "fence device", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.fencer.Devices.Rehearse))},
+		{Name: "entrance", Wakes: on(changed, &n.entrance.Changed), Every: second, Pass: n.entrance.Keep},
+		{Name: "tie-breaker", Wakes: on(changed, &n.local.Kicks, &n.ties.Due), Every: second, Pass: n.ties.Keep},
+		{Name: "fence device", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.fences.Rehearse))},
+		{Name: "address agents", Wakes: on(changed, &cs.polled, &n.addresses.Due), Every: second, Pass: cs.keepAddresses},
 		{Name: "samples", Wakes: on(&cs.polled), Every: rarely, Pass: observing(func(context.Context) { n.sampler.Sample(time.Now()) })},
 		{Name: "checks", Every: tick, Pass: cs.ending(n.health.NewChecks())},
 		{Name: "outages", Every: judge.CheckEvery, Pass: n.health.NewRecorder()},

@@ -4,15 +4,20 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 
 	"tandem/client"
 	"tandem/internal/base/seal"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/member"
+	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/host/control"
 	"tandem/internal/services/viewer"
@@ -31,9 +36,47 @@ func ofSnapshot[R any](do func(ctx context.Context, vm, snapshot string) (R, err
 func (n *Node) backUp(ctx context.Context, query url.Values) (client.Backup, error) {
 	b, err := n.creator.Backup(ctx, seal.PublicKey(query.Get("seal_to")))
 	if err == nil {
+		b.Origins = n.member.OriginsOf(n.records.Newest())
 		b.Outages, err = n.outages.BackUp(ctx, b.VMs)
 	}
 	return b, err
+}
+
+// restore keeps a recovered VM in the dump of the records too, also if it could not be started.
+func (n *Node) restore(ctx context.Context, q client.RestoreRequest) (any, error) {
+	defer n.member.DumpNow()
+	return n.creator.Restore(ctx, q)
+}
+
+// changeVM lets one of two servers stop and start its own VMs while the other is lost.
+func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (client.VM, error) {
+	if q.Power != nil && (n.records.Client() == nil || records.Silent(n.records.Trouble())) {
+		if err := n.member.TakeOverRecords(ctx, name); err != nil {
+			return client.VM{}, err
+		}
+	}
+	return n.editor.Change(ctx, name, q)
+}
+
+// viaServer has a server answer for a witness, which lacks the key to the archives' secrets. The peers have the same route.
+func (n *Node) viaServer(do api.Handler) api.Handler {
+	return func(r *http.Request) (any, error) {
+		s := n.records.Newest()
+		servers := slices.DeleteFunc(n.records.PeersUp(s), func(h client.Node) bool { return h.Release < client.Release10 })
+		if !n.local.Witness || !s.Trust.SealsSecrets() || len(servers) == 0 {
+			return do(r)
+		}
+		var in any
+		if body := api.Body(r); len(body) > 0 {
+			if _, err := api.Peek[any](r); err != nil {
+				return nil, err
+			}
+			in = json.RawMessage(body)
+		}
+		var out json.RawMessage
+		err := n.peers.AskPeer(r.Context(), servers[0], peers.OrderTime, r.Method, strings.TrimPrefix(r.URL.RequestURI(), "/v1/"), in, &out)
+		return out, err
+	}
 }
 
 func (n *Node) restoreSnapshot(r *http.Request) (any, error) {

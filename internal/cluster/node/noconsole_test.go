@@ -37,7 +37,7 @@ func TestGuestAccessIsClassified(t *testing.T) {
 		reflect.TypeFor[client.LinkRequest]():     "card down",
 		reflect.TypeFor[client.MemoryRequest]():   "bytes force",
 		reflect.TypeFor[client.MoveRequest]():     "from role to",
-		reflect.TypeFor[client.NodeChange]():      "cordoned dead evacuation",
+		reflect.TypeFor[client.NodeChange]():      "accept_risk cordoned dead evacuation",
 		reflect.TypeFor[client.ResizeRequest]():   "bytes slot",
 		reflect.TypeFor[client.VMChange]():        "cpus force ft memory power service_port settings",
 	} {

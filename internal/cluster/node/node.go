@@ -45,6 +45,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -53,15 +54,18 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/node/access"
+	"tandem/internal/cluster/node/addresses"
 	"tandem/internal/cluster/node/archives"
 	"tandem/internal/cluster/node/auditing"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/disks"
+	"tandem/internal/cluster/node/entrance"
 	"tandem/internal/cluster/node/evidence"
 	"tandem/internal/cluster/node/fencing"
 	"tandem/internal/cluster/node/hardware"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/hosts"
+	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/member"
 	"tandem/internal/cluster/node/notifications"
@@ -73,6 +77,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/report"
+	"tandem/internal/cluster/node/rescue"
 	"tandem/internal/cluster/node/samples"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/status"
@@ -90,6 +95,7 @@ type Node struct {
 	cache     *bootfiles.Cache
 	finder    *bootfiles.Finder
 	table     *processes.Table
+	entrance  *entrance.Entrance
 	evidence  *evidence.Collector
 	executor  *processes.Executor
 	planner   *planner.Planner
@@ -115,8 +121,11 @@ type Node struct {
 	shipper   *archives.Shipper
 	rewinder  *archives.Rewinder
 	hosts     *hosts.Hosts
+	rescuer   *rescue.Rescuer
 	ties      *ties.Keeper
-	fencer    *fencing.Fencer
+	fences    *fencing.Devices
+	addresses *addresses.Keeper
+	agents    *addresses.Agents
 	gate      *access.Gate
 	trail     *auditing.Keeper
 	notifier  *notifications.Notifier
@@ -130,7 +139,7 @@ type Node struct {
 	restart context.CancelFunc // ends this run; set by Serve
 }
 
-// New returns a Node and makes its folders. Each part uses only those before it.
+// New returns a Node and makes its folders. A part gets the earlier parts as arguments, and the later ones as functions in its fields.
 func New(opt local.Options) (*Node, error) {
 	lh, err := local.NewHost(opt)
 	if err != nil {
@@ -147,8 +156,7 @@ func New(opt local.Options) (*Node, error) {
 	n.cache.Tasks = n.tasks
 	n.finder = bootfiles.NewFinder(lh, rc, ps, n.cache)
 	n.table = processes.NewTable(lh, rc, n.cache, n.health)
-	n.ties = ties.NewKeeper(lh, rc, ps, n.table)
-	n.table.PrepareHandover = n.ties.PrepareHandover
+	n.entrance = entrance.New(lh, rc, ps, n.health, n.table)
 	n.evidence = evidence.NewCollector(lh, rc, n.health, n.table)
 	n.executor = processes.NewExecutor(lh, rc, n.cache, n.health, n.table)
 	n.planner = planner.NewPlanner(lh, rc)
@@ -157,12 +165,13 @@ func New(opt local.Options) (*Node, error) {
 		return i.Epoch == epoch && n.health.GuestIsUp(vm)
 	}
 	n.mover = planner.NewMover(n.planner, n.tasks)
-	n.keys = member.NewKeys(lh, rc, ps)
-	n.admitter = member.NewAdmitter(lh, rc, ps, n.keys, n.servePeers)
-	n.rotation = member.NewRotation(lh, rc, ps, n.keys, n.table)
-	n.member = member.NewMember(member.Parts{Local: lh, Records: rc, Peers: ps, Keys: n.keys, Admitter: n.admitter, Rotation: n.rotation, Table: n.table, Health: n.health,
+	ring := keyring.New(lh)
+	n.keys = member.NewKeys(lh, rc, ps, ring)
+	n.admitter = member.NewAdmitter(lh, rc, ps, n.keys, ring, n.servePeers)
+	n.rotation = member.NewRotation(lh, rc, ps, n.keys, n.table, ring)
+	n.member = member.NewMember(member.Parts{Local: lh, Records: rc, Peers: ps, Keys: n.keys, Admitter: n.admitter, Rotation: n.rotation, Table: n.table, Health: n.health, Keyring: ring,
 		OnEvent: func(vm string, e client.Event) { n.hub.Publish("event", client.VMEvent{VM: vm, Event: e}) }})
-	n.reporter = status.NewReporter(rc, n.planner, n.table, n.health, n.hub, n.member.KnownMembers)
+	n.reporter = status.NewReporter(rc, n.planner, n.table, n.health, n.hub)
 	n.outages = report.NewKeeper(report.Parts{Local: lh, Records: rc, Peers: ps, Health: n.health, Table: n.table, Evidence: n.evidence})
 	rc.Recorded = n.outages.NoteEvent
 	n.sampler = samples.NewSampler(lh, rc, ps, n.table, n.health, n.hub, n.outages)
@@ -170,21 +179,31 @@ func New(opt local.Options) (*Node, error) {
 	n.catalog = snapshots.NewCatalog(lh, rc, ps, n.table, n.relay)
 	n.transfer = snapshots.NewTransfer(lh, rc, ps, n.cache, n.finder, n.catalog, n.tasks)
 	n.storage = disks.NewStorage(lh, rc, ps, n.table, n.transfer, n.tasks)
+	n.member.HasDisksAhead, n.member.MarkForeign = n.storage.IsAhead, n.storage.MarkForeign
 	n.filler = disks.NewFiller(disks.Parts{Local: lh, Records: rc, Peers: ps, Finder: n.finder, Table: n.table, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Storage: n.storage, Tasks: n.tasks})
 	n.scheduler = snapshots.NewScheduler(lh, rc, n.catalog, n.filler.TakeScheduled)
 	n.changer = hardware.NewChanger(lh, rc, n.relay, n.filler.Prepare)
 	n.drives = disks.NewDrives(rc, n.relay, n.filler, n.changer)
+	n.drives.BranchOff = n.member.BranchOff
 	n.verifier = disks.NewVerifier(lh, rc, n.table, n.relay, n.tasks)
 	forVMs := vms.Parts{Local: lh, Records: rc, Cache: n.cache, Finder: n.finder, Reporter: n.reporter, Sampler: n.sampler, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Scheduler: n.scheduler, Filler: n.filler, Changer: n.changer, Room: n.tasks.Room}
 	n.creator, n.editor = vms.NewCreator(forVMs), vms.NewEditor(forVMs)
-	n.member.Backup = func(ctx context.Context) (client.Backup, error) { return n.creator.Backup(ctx, "") }
+	n.member.BackupOf = vms.BackupOf
 	n.archives, n.shipper = archives.NewCatalog(rc), archives.NewShipper(lh, rc, n.table, n.transfer)
 	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
 		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay})
-	n.hosts = hosts.NewHosts(rc, ps, n.rotation, n.catalog, n.tasks)
-	n.fencer = &fencing.Fencer{Devices: fencing.NewDevices(lh, rc, ps, n.tasks), Ties: n.ties, Table: n.table, Health: n.health, Member: n.member}
+	n.hosts = hosts.NewHosts(rc, ps, n.member, n.rotation, n.catalog, n.tasks)
+	n.rescuer = &rescue.Rescuer{Local: lh, Records: rc, Member: n.member, Hosts: n.hosts, Storage: n.storage, Drives: n.drives, Table: n.table, Health: n.health}
+	n.reporter.Advise = n.rescuer.Advise
+	n.fences = fencing.NewDevices(lh, rc, ps, n.tasks)
+	n.ties = ties.NewKeeper(ties.Parts{Local: lh, Records: rc, Peers: ps, Table: n.table, Health: n.health, Devices: n.fences, ContinueWithout: n.member.ContinueWithout,
+		SurvivingClaims: n.member.SurvivingClaims})
+	n.rescuer.IsBehind = n.ties.IsBehind
+	n.table.PrepareHandover, n.table.IsFencing = n.ties.PrepareHandover, n.ties.IsFencing
+	n.addresses = addresses.NewKeeper(lh, rc, n.table)
+	n.agents = &addresses.Agents{Records: rc, Peers: ps, Keeper: n.addresses}
 	n.gate = access.NewGate(lh, rc, ps)
 	n.trail = auditing.NewKeeper(lh, rc, ps)
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
@@ -213,6 +232,9 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	n.records.SetSettings(set)
+	if err := n.member.Load(); err != nil {
+		return err
+	}
 	if !n.local.Witness {
 		if err := n.local.UseAccount(); err != nil {
 			return err
@@ -220,7 +242,9 @@ func (n *Node) Run(ctx context.Context) error {
 		if err := n.ties.Load(); err != nil {
 			return err
 		}
+		n.addresses.Load()
 		n.storage.RemoveUnfinished()
+		n.storage.Recall()
 		n.table.TakeOver()
 		n.table.WatchEvents(ctx)
 		n.local.Go(func() { n.table.WatchCPUs(ctx) })
@@ -266,6 +290,9 @@ func (n *Node) supervise(ctx context.Context, all *controllers, entered chan err
 		case <-ctx.Done():
 			return nil
 		case err := <-entered:
+			if errors.Is(err, member.ErrOtherCluster) {
+				n.leaving.Store(true)
+			}
 			if err != nil && ctx.Err() == nil {
 				return err
 			}

@@ -43,7 +43,8 @@ func (cs *controllers) report(ctx context.Context, c *etcd.Client) error {
 		return nil
 	}
 	alive := cs.executor.Alive()
-	alive.CanArchive, alive.Archived, alive.Fence = true, cs.shipper.Reports(), cs.fencer.Devices.Found()
+	alive.CanArchive, alive.Archived, alive.Fence = true, cs.shipper.Reports(), cs.fences.Found()
+	alive.Addresses = cs.addresses.Reports()
 	tried, before := cs.announcer.State(c)
 	cs.announcer.Announce(ctx, c, alive)
 	_, failed := cs.announcer.State(c)
@@ -74,6 +75,14 @@ func (cs *controllers) judge(ctx context.Context) error {
 
 func (cs *controllers) noteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	return cs.evidence.NoteConditions(ctx, c, s, now, cs.outages.DownSince())
+}
+
+func (cs *controllers) keepAddresses(ctx context.Context) error {
+	changed, err := cs.addresses.Keep(ctx)
+	if changed {
+		cs.found.Raise()
+	}
+	return err
 }
 
 func (cs *controllers) keepTasks(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, now time.Time) error {

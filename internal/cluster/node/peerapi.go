@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/entrance"
 	"tandem/internal/cluster/node/peers"
 )
 
@@ -19,12 +20,13 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"GET availability":                           api.Answer(api.Plain(n.outages.Unstored)),
 		"GET audit":                                  api.Answer(api.Plain(n.trail.Sizes)),
 		"POST audit":                                 api.Answer(api.WithBody(n.trail.Receive)),
-		"POST promise":                               api.Answer(api.Plain(n.ties.Promise)),
-		"DELETE promise/{name}":                      api.Answer(api.Named(n.fencer.Waive)),
+		"POST promise":                               api.Answer(api.WithQuery(n.ties.Promise)),
+		"DELETE promise/{name}":                      api.Answer(api.Named(n.ties.Waive)),
 		"GET trust":                                  api.Answer(api.Plain(n.keys.Trust)),
 		"GET members":                                api.Answer(func(*http.Request) (any, error) { return n.member.KnownMembers(), nil }),
 		"POST certificate":                           api.Answer(n.renewCertificate),
 		"POST vms/{name}/{command}":                  api.Answer(n.commandHere),
+		"POST vms/{name}/address-test":               api.Answer(api.Named(n.agents.TestHere)),
 		"POST vms/{name}/frames":                     api.Answer(api.NamedWithBody(n.table.TakeFrames)),
 		"POST vms/{name}/order/{order}":              api.Answer(n.orderHere),
 		"GET vms/{name}/disk-use":                    api.Answer(api.NamedWithQuery(n.relay.DiskUseHere)),
@@ -41,6 +43,9 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"POST vms/{name}/disk-job":                   api.Answer(api.NamedWithBody(n.filler.DiskJobForPeer)),
 		"POST vms/{name}/fetch-disks":                api.Answer(api.NamedWithBody(n.storage.FetchDisks)),
 		"GET vms/{name}/disks":                       n.storage.ServeDiskStream,
+		"GET vms/{name}/archive":                     api.Answer(api.NamedWithQuery(n.archives.Timeline)),
+		"POST archives/{name}/confirm":               api.Answer(retrying(api.NamedWithBody(n.archives.Confirm))),
+		"GET " + entrance.PeerRoute:                  n.entrance.Serve,
 		"GET samples":                                api.Answer(api.WithQuery(n.sampler.LocalSamples)),
 		"GET snapshots":                              api.Answer(api.Plain(n.catalog.InventoryForPeer)),
 		"GET vms/{name}/snapshots/{snapshot}/stream": n.transfer.ServeSnapshotStream,

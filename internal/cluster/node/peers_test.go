@@ -19,11 +19,11 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/cluster/etcd/etcdtest"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/observe"
-	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )
 
@@ -89,10 +89,18 @@ func TestPeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.records.SetNewest(&registry.Snapshot{Nodes: []client.Node{{Name: "other", Certificate: client.Certificate{Key: certs.KeyID(is.Leaf)}}}})
+	store := etcdtest.New(t).Client(t, "n", "")
+	look, err := store.Load(t.Context())
+	if err == nil {
+		err = store.SaveNode(t.Context(), look, client.Node{Name: "other", Certificate: client.Certificate{Key: certs.KeyID(is.Leaf)}})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.records.Connect(store)
 	resets := fakeCopy(t, n, control.Status{Role: observe.RolePrimary})
 	ctx, stop := context.WithCancel(t.Context())
-	n.admitter.ServeJoins(ctx)
+	n.admitter.ServeJoins(ctx, n.records.Settings().JoinAddr(), n.member.ServeMachines)
 	defer n.local.Wait()
 	defer stop()
 	peer := client.Node{Name: "n", Address: "127.0.0.1", Join: n.records.Settings().JoinAddr()}
@@ -153,7 +161,8 @@ func TestUnknownPeer(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	n.admitter.ServeJoins(ctx)
+	n.records.Connect(etcdtest.New(t).Client(t, "n", ""))
+	n.admitter.ServeJoins(ctx, n.records.Settings().JoinAddr(), n.member.ServeMachines)
 	defer n.local.Wait()
 	defer stop()
 	conf := &tls.Config{InsecureSkipVerify: true}

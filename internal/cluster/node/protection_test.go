@@ -22,15 +22,15 @@ import (
 
 // sparedRoutes can lose something of a VM although it has deletion protection. The manual names each of them.
 var sparedRoutes = []string{
-	"POST /v1/vms/{name}/start-stale", "POST /v1/cluster/continue", "POST /v1/vms/{name}/verify", "POST /v1/vms/{name}/reset",
+	"POST /v1/vms/{name}/start-stale", "POST /v1/cluster/continue", "POST /v1/cluster/dead", "POST /v1/vms/{name}/verify", "POST /v1/vms/{name}/reset",
 	"DELETE /v1/vms/{name}/snapshots/{snapshot}", "PUT /v1/vms/{name}/schedule", "PATCH /v1/vms/{name}",
 	"DELETE /v1/nodes/{name}", "PATCH /v1/nodes/{name}", "POST /v1/cluster/leave", "POST /v1/here/accept-drive",
 }
 
 // harmlessRoutes change something, but write to no disk that exists, and delete none.
 var harmlessRoutes = regexp.MustCompile(`^\w+ /v1/(session|tokens|fence-devices|mutes|notifications|certificates|archives|tasks|here/prepare-reboot|` +
-	`cluster/(init|join|options|token|confirm|shutdown|start|restore)|` +
-	`vms/{name}/(move|resize|memory|detach|link|cdrom|verify-schedule|snapshots$|archive/|pin|template|secrets|accept|outages|test-failover|shutdown))|` +
+	`cluster/(init|join|options|token|confirm|shutdown|start|restore|succeed)|` +
+	`vms/{name}/(move|resize|memory|detach|link|cdrom|verify-schedule|snapshots$|archive/|pin|template|address-agent|secrets|accept|outages|test-failover|shutdown))|` +
 	`^DELETE /v1/vms/{name}/(disk-move|verify|schedule)$`)
 
 // Every route that can destroy a VM's disks refuses while the VM has deletion protection. A new route has to be added to one of the lists.

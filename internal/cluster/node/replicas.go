@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
@@ -89,7 +90,8 @@ func (cs *controllers) act(ctx context.Context, c *etcd.Client, s *registry.Snap
 	}
 	cs.table.Exclusively(func() {
 		for _, a := range d.Actions {
-			if a.By == cs.records.Self() && !cs.cache.WaitsForBootFiles(ctx, s, a) {
+			boots := a.Kind == cluster.StartPrimary || a.Kind == cluster.ColdRestart
+			if a.By == cs.records.Self() && (!boots || cs.member.MayStart(a.VM)) && !cs.cache.WaitsForBootFiles(ctx, s, a) {
 				cs.executor.Execute(ctx, c, s, a)
 			}
 		}

@@ -127,7 +127,7 @@ func (b *tenantBed) requestsStayInScope() {
 		`"kernel": "/boot/Image"`, `"initrd": "/boot/initrd"`, `"firmware": "/boot/firmware"`, `"firmware": "uefi", "cdrom": "/disc.iso"`,
 		`"image": "secret"`, `"IMAGE": "/images/debian"`, `"image": ".."`, `"disks": [` + theirs + `]`, `"disks": ["block:/dev/null"]`,
 		`"disks": ["nbd://127.0.0.1:1/x"]`, `"disks": ["replicated:../x"]`, `"groups": ["theirs"]`, `"network": "switch:/run/switch.sock"`,
-		`"network": "tap:mine"`, `"network": "none", "more_networks": ["tap:theirs,bridge=nowhere0"]`, `"network": "tap:mine,bridge=nowhere0,mac=52:54:00:00:00:01"`,
+		`"network": "route:192.0.2.50"`, `"network": "tap:mine"`, `"network": "none", "more_networks": ["tap:theirs,bridge=nowhere0"]`, `"network": "tap:mine,bridge=nowhere0,mac=52:54:00:00:00:01"`,
 	} {
 		b.expect("POST /vms", createBody("plant-2", spec), http.StatusForbidden, "out-of-scope")
 	}

@@ -179,13 +179,7 @@ func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 	if len(hosts) > 0 {
 		text, remedy = "the current copy of its disks is on "+strings.Join(hosts, " and ")+", which is down", "bring that host back"
 	}
-	best := ""
-	for _, h := range s.Nodes {
-		files := s.Storage[h.Name].VMs[v.Name]
-		if _, up := s.Alive[h.Name]; up && files.HasAll(specs.ReplicatedDisks(v.Spec)) && (best == "" || files.Written.After(s.Storage[best].VMs[v.Name].Written)) {
-			best = h.Name
-		}
-	}
+	best := BestStaleHost(s, v, UpHosts(s, slices.Sorted(maps.Keys(s.Servers()))))
 	isUp := func(host string) bool { _, up := s.Alive[host]; return up }
 	switch newest := newestCopy(s, v); {
 	case len(hosts) > 0:
@@ -199,6 +193,28 @@ func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 	}
 	return fmt.Sprintf("%s: %s, or accept the loss of all writes after %s with 'tandem start %s --from-stale %s'",
 		text, remedy, WrittenAt(s.Storage[best].VMs[v.Name].Written), v.Name, best)
+}
+
+// BestStaleHost returns the one of some hosts whose copy of a VM's disks loses least, or "" if none has one. A whole copy
+// comes first, then one from a time that the records lack, and then the one that was written last.
+func BestStaleHost(s *registry.Snapshot, v client.VM, hosts []string) string {
+	files, newest := func(host string) registry.DiskFiles { return s.Storage[host].VMs[v.Name] }, newestCopy(s, v)
+	hosts = slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return !files(host).HasAll(specs.ReplicatedDisks(v.Spec)) })
+	if len(hosts) == 0 {
+		return ""
+	}
+	rank := func(host string) int {
+		switch {
+		case files(host).Incomplete:
+			return 0
+		case host == newest:
+			return 2
+		}
+		return 1
+	}
+	return slices.MaxFunc(hosts, func(a, b string) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), files(a).Written.Compare(files(b).Written))
+	})
 }
 
 // newestCopy returns the host whose copy of a VM's disks was used in a later epoch than any other, if that is also later than the VM's claim.

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"tandem/client"
@@ -98,6 +99,26 @@ const hardwareLabel = "machine version 14"
 // guestLabel is the label of hosts that can translate an architecture. RISC-V guests need none, because they run anywhere.
 func guestLabel(arch string) string { return "guests for " + arch }
 
+// WhyNoLabel names what the servers that are up lack of a VM's labels. Most of those are not an operator's. WhyNoKVM explains the rest.
+func WhyNoLabel(s *registry.Snapshot, v client.VM) (text string) {
+	for _, h := range s.Nodes {
+		if _, up := s.Alive[h.Name]; !up || h.Witness {
+			continue
+		}
+		_, keepsDisks := s.Storage[h.Name]
+		has := HostOf(h, s.Alive, HostSeen{}).Labels
+		for _, label := range DesiredOf(v).Labels {
+			switch {
+			case label == client.ReplicatedLabel && !keepsDisks:
+				text = client.Joined(text, h.Name+" has not reported its drive for replicated disks yet")
+			case label != client.ReplicatedLabel && label != KVMLabel && !slices.Contains(has, label):
+				text = client.Joined(text, h.Name+" lacks "+strconv.Quote(label))
+			}
+		}
+	}
+	return text
+}
+
 func DesiredOf(v client.VM) cluster.VM {
 	out := cluster.VM{Name: v.Name, Revision: cluster.Revision(v.Revision), Asked: cluster.Revision(v.Asked),
 		Size: cluster.Size{CPUs: v.Spec.CPUs, Memory: v.Spec.Memory}, Power: v.Power, Deleted: v.Deleted, FT: v.FT,
@@ -126,7 +147,7 @@ func DesiredOf(v client.VM) cluster.VM {
 // InstanceOf combines the records of a VM for the planner. The claim decides which host's report counts.
 func InstanceOf(s *registry.Snapshot, v client.VM) cluster.Instance {
 	cl := s.Claims[v.Name]
-	in := cluster.Instance{VM: v.Name, Epoch: event.Epoch(cl.Epoch)}
+	in := cluster.Instance{VM: v.Name, Epoch: event.Epoch(cl.Epoch), New: IsNew(s, v.Name)}
 	st, begun := s.States[v.Name]
 	if !begun { // the claim is of a VM that had the same name
 		return in
@@ -190,7 +211,7 @@ func IsOn(s *registry.Snapshot, v client.VM) bool {
 
 // HasEnded reports whether no copy of a VM can continue, as far as is known. A host's report of its backup no longer counts
 // once that host has tried to take the next epoch itself. Nor does that of a silent host whose copy the last primary had left behind,
-// or had never reached.
+// or had never reached. An order for a backup that was given up does not count if its host answers, and runs no copy.
 func HasEnded(s *registry.Snapshot, v client.VM, host, token string) bool {
 	in, is := InstanceOf(s, v), s.Copies[v.Name][host]
 	tried := is.Token == token && is.Epoch == s.Claims[v.Name].Epoch+1
@@ -199,7 +220,8 @@ func HasEnded(s *registry.Snapshot, v client.VM, host, token string) bool {
 	runs := func(c cluster.Copy) bool {
 		_, heard := s.Alive[c.Host]
 		leftBehind := stopped && !heard && (c.State == cluster.Lost || c.State == cluster.Cloning)
-		return MayRun(s, c) && !leftBehind && (!tried || c.Host != host)
+		neverStarted := heard && c.State == cluster.Lost && !s.Copies[v.Name][c.Host].Alive
+		return MayRun(s, c) && !leftBehind && !neverStarted && (!tried || c.Host != host)
 	}
 	return !MayRun(s, in.Primary) && !slices.ContainsFunc(in.Backups(), runs) && !MayRun(s, in.Next)
 }

@@ -198,3 +198,13 @@ func TestInterruptedStart(t *testing.T) {
 		}
 	}
 }
+
+// The status names the label that a server lacks, and does not speak of a label if the server has yet to report its drive.
+func TestWhyNoLabel(t *testing.T) {
+	v := client.VM{Name: "db", Spec: client.Spec{Labels: []string{"ssd", client.ReplicatedLabel}}}
+	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b", Labels: []string{"ssd"}}, {Name: "down"}, {Name: "w", Witness: true}},
+		Alive: map[string]registry.Alive{"a": {}, "b": {}, "w": {}}, Storage: map[string]registry.Storage{"a": {}}}
+	if got, want := observe.WhyNoLabel(s, v), `a lacks "ssd"; b has not reported its drive for replicated disks yet`; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -43,7 +43,7 @@ func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watc
 	w := &watch{Prober: p, vm: v, proof: s.Proof(v), given: vmspec.ServiceAddress(v.Spec), own: own}
 	if at := slices.IndexFunc(copies, func(c Copy) bool { return c.VM == v.Name }); at >= 0 {
 		w.here = copies[at]
-	} else if !s.Copies[v.Name][claim.Node].Alive || !standsIn(s, v.Name, p.self) && !slices.Contains(w.proof.Suspects, p.self) {
+	} else if !s.Dumped && (!s.Copies[v.Name][claim.Node].Alive || !standsIn(s, v.Name, p.self) && !slices.Contains(w.proof.Suspects, p.self) && !isRouted(v)) {
 		return nil, false
 	}
 	w.cards, w.own.Owner = specs.CardsOf(v), claim.Owner
@@ -59,8 +59,8 @@ func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watc
 	if w.here.Primary {
 		used = append(addressesOf(w.here), configuredAddress(v.Spec)...)
 	}
-	for _, a := range slices.Concat(w.proof.Addresses, used) {
-		if a.IP.IsValid() && a.Card >= 0 && a.Card < len(w.cards) && (a.VLAN == 0 || w.cards[a.Card].VLAN == 0) && !slices.Contains(w.addresses, a) {
+	for _, a := range slices.Concat(w.routedAddresses(), w.proof.Addresses, used) {
+		if a.IP.IsValid() && a.Card >= 0 && a.Card < len(w.cards) && w.mayHave(a) && (a.VLAN == 0 || w.cards[a.Card].VLAN == 0) && !slices.Contains(w.addresses, a) {
 			w.addresses = append(w.addresses, a)
 		}
 	}
@@ -136,6 +136,9 @@ func configuredAddress(s client.Spec) []registry.GuestAddress {
 // test makes all tests of the VM that are due, and returns this host's evidence.
 func (w *watch) test() registry.Evidence {
 	for card, c := range w.cards {
+		if _, routed := c.Route(); routed && !c.Down {
+			w.askRouted(card)
+		}
 		bridge, has := c.Bridge()
 		if !has || c.Down {
 			continue

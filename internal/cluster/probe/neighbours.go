@@ -45,6 +45,9 @@ func (p *Prober) Overhear(a ARP, now time.Time) {
 	if r := p.rivals[lanAddress{a.LAN, a.From.IP}]; r != nil {
 		r.overhear(a, now)
 	}
+	if r := p.rivals[lanAddress{LAN{}, a.From.IP}]; r != nil && a.Uplink && a.LAN.VLAN == 0 { // a bridge may be the uplink of a routed card
+		r.overhear(a, now)
+	}
 	if !a.Uplink || !a.From.IP.IsGlobalUnicast() || p.lans[a.LAN] == nil && len(p.lans) >= maxLANs || p.isOurs(a.From) {
 		return
 	}

@@ -42,6 +42,9 @@ type claimant struct {
 
 func (r *rivalry) overhear(a ARP, now time.Time) {
 	for _, c := range r.cards {
+		if cfg, routed := c.Route(); routed && cfg.Device() == a.Device {
+			return
+		}
 		if cfg, _ := c.Tap(); cfg.Name == a.Device || c.MAC.String() == a.From.MAC {
 			return
 		}

@@ -66,6 +66,7 @@ type Beside struct {
 	ArchiveChecks map[string]ArchiveCheck
 	Proofs        map[string]Proof
 	CheckSecrets  map[string]CheckSecrets
+	AddressAgents map[string]AddressAgents
 }
 
 // Filling returns how a VM's disks are being filled, nil if they are not.

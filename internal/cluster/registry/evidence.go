@@ -67,7 +67,7 @@ type Finding struct {
 	Answering  []netip.Addr `json:"answering,omitempty"`  // of TestAddress
 	Earlier    bool         `json:"earlier,omitempty"`    // the guest has answered only before its last failover or move; if it is pending, before its last crash or reset
 	Refused    bool         `json:"refused,omitempty"`    // of TestPort and TestCheck: the guest itself has said no
-	Routed     bool         `json:"routed,omitempty"`     // of TestPort: the host has no address in the guest's subnet
+	Routed     bool         `json:"routed,omitempty"`     // of TestPort, and of TestAddress at a routed card: the host has no address in the guest's subnet
 	Station    Station      `json:"station,omitzero"`     // the neighbour that has answered, or the machine that fails TestUnique
 }
 

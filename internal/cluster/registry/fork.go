@@ -15,6 +15,9 @@ type Fork struct {
 	ID     string  `json:"id"`
 	Epoch  uint64  `json:"epoch"`            // of the VM's claim at that time
 	Claims []Claim `json:"claims,omitempty"` // that the surviving data was marked with, the newest first
+	// Foreign says that the surviving data has taken part in a fork that the records lack. That fork may have left out
+	// the writes of any earlier epoch.
+	Foreign bool `json:"foreign,omitempty"`
 	// Servers are those that the cluster had then, each with the time when it had joined. Release 0.8 did not note them.
 	Servers map[string]time.Time `json:"servers,omitempty"`
 }
@@ -27,7 +30,12 @@ func (f Fork) Includes(claims []Claim) bool {
 	}
 	// A claim with a Node is the arbiter's record, so any other attempt at its epoch has lost.
 	same := func(c Claim) bool { return c.Epoch == claims[0].Epoch && (c.Owner == claims[0].Owner || c.Node != "") }
-	return len(f.Claims) > 0 && claims[0].Epoch < f.Claims[0].Epoch || slices.ContainsFunc(f.Claims, same)
+	return !f.Foreign && len(f.Claims) > 0 && claims[0].Epoch < f.Claims[0].Epoch || slices.ContainsFunc(f.Claims, same)
+}
+
+// Names reports whether the surviving data was itself marked with the newest of some claims.
+func (f Fork) Names(claims []Claim) bool {
+	return len(claims) == 0 || slices.ContainsFunc(f.Claims, func(c Claim) bool { return c.Epoch == claims[0].Epoch && c.Owner == claims[0].Owner })
 }
 
 // Forks is kept beside a VM (beside.go).
@@ -58,11 +66,35 @@ func (s *Snapshot) UncheckedForks(v client.VM, host string) []Fork {
 	return list[1+slices.IndexFunc(list, func(f Fork) bool { return f.ID == s.Storage[host].Checked[v.Name] }):]
 }
 
+// HasFork reports whether the records have a fork of a VM.
+func (s *Snapshot) HasFork(v client.VM, id string) bool {
+	return slices.ContainsFunc(s.forksOf(v), func(f Fork) bool { return f.ID == id })
+}
+
+// IsForeign reports whether a host's copy of a VM's disks has taken part in a fork that these records lack.
+func (s *Snapshot) IsForeign(v client.VM, host string) bool {
+	id := s.Storage[host].Checked[v.Name]
+	return id != "" && !s.HasFork(v, id)
+}
+
 // MayBeNewer reports whether a host's copy of a VM's disks may hold acknowledged writes that a fork has left out.
 // Nothing may overwrite or delete such a copy.
+//
+// A foreign copy comes from another history. Its epochs were counted
+// there, so a lower one does not make it older.
 func (s *Snapshot) MayBeNewer(v client.VM, host string) bool {
-	claims := s.Storage[host].VMs[v.Name].LastClaims()
-	return slices.ContainsFunc(s.UncheckedForks(v, host), func(f Fork) bool { return !f.Includes(claims) })
+	claims, forks := s.Storage[host].VMs[v.Name].LastClaims(), s.UncheckedForks(v, host)
+	if s.IsForeign(v, host) {
+		if len(forks) == 0 {
+			return !Fork{Claims: []Claim{s.Claims[v.Name]}}.Names(claims)
+		}
+		at := slices.IndexFunc(forks, func(f Fork) bool { return f.Names(claims) })
+		if at < 0 {
+			return true
+		}
+		forks = forks[at:]
+	}
+	return slices.ContainsFunc(forks, func(f Fork) bool { return !f.Includes(claims) })
 }
 
 // AllReturned reports whether every server that a VM's last fork has left behind is still a member, and passes a test.

@@ -39,3 +39,33 @@ func TestMayBeNewer(t *testing.T) {
 		}
 	}
 }
+
+// Data that has been through a fork which the records lack vouches only for the claims in its own mark.
+func TestSurvivorFromAnotherHistory(t *testing.T) {
+	shared, lost := Claim{Epoch: 2, Owner: "p"}, Claim{Epoch: 3, Owner: "q"}
+	f := Fork{Claims: []Claim{{Epoch: 5, Owner: "r"}, shared}, Foreign: true}
+	if !f.Includes([]Claim{shared}) || f.Includes([]Claim{lost, shared}) {
+		t.Errorf("it includes the shared claim: %v, and the lost one: %v", f.Includes([]Claim{shared}), f.Includes([]Claim{lost, shared}))
+	}
+}
+
+// A copy that has taken part in a fork which the records lack is kept unless they name its claim, however low its epoch is.
+func TestCopyFromAnotherHistory(t *testing.T) {
+	v, old, ours := client.VM{Name: "db"}, Claim{Epoch: 2, Owner: "old"}, Claim{Epoch: 9, Owner: "ours", Node: "a"}
+	for _, c := range []struct {
+		checked string
+		claim   Claim
+		want    bool
+	}{
+		{"first", Claim{Epoch: 6, Owner: "theirs"}, false},
+		{"unknown", Claim{Epoch: 6, Owner: "theirs"}, true},
+		{"unknown", Claim{Epoch: 9, Owner: "theirs"}, true},
+		{"unknown", Claim{Epoch: 9, Owner: "ours"}, false},
+	} {
+		s := &Snapshot{Beside: Beside{Forks: map[string]Forks{"db": {List: []Fork{{ID: "first", Claims: []Claim{old}}, {ID: "second", Claims: []Claim{ours}}}}}},
+			Storage: map[string]Storage{"b": {Checked: map[string]string{"db": c.checked}, VMs: map[string]DiskFiles{"db": {Claims: []Claim{c.claim}}}}}}
+		if got := s.MayBeNewer(v, "b"); got != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}

@@ -19,8 +19,12 @@ type Report struct {
 	Reflects bool                `json:"reflects,omitempty"` // it has been sending test frames back for some seconds
 	Proves   bool                `json:"proves,omitempty"`   // its daemon keeps the Proof records
 
+	Split string `json:"split,omitempty"` // see split.Decision
+
 	Stores map[string]Space `json:"stores,omitempty"` // by address, of those that answer and tell
 	Lossy  map[string]bool  `json:"lossy,omitempty"`  // by the name of each link that it has measured: whether that loses packets
+
+	Order FenceOrder `json:"fence_order,omitzero"`
 }
 
 // Space is the capacity of a file system, in bytes.

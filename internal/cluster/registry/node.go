@@ -5,6 +5,7 @@ package registry
 import (
 	"time"
 
+	"tandem/client"
 	"tandem/internal/base/seal"
 )
 
@@ -20,6 +21,15 @@ type Trust struct {
 	SealKey seal.PublicKey `json:"seal_key,omitempty"`
 	// NextSealKey was made with the first CA. It replaces SealKey when all servers that are up have its private key.
 	NextSealKey seal.PublicKey `json:"next_seal_key,omitempty"`
+}
+
+// SealsSecrets reports whether the cluster encrypts its secrets, or has begun to.
+func (t Trust) SealsSecrets() bool { return t.SealKey != "" || t.NextSealKey != "" }
+
+// IsRotationDue reports whether all machines are upgraded to release 0.9 or later, and the first rotation since is still to come.
+func (s *Snapshot) IsRotationDue() bool {
+	oldest, _ := s.OldestRelease()
+	return len(s.Trust.CA) > 0 && !s.Trust.SealsSecrets() && oldest >= client.Release09
 }
 
 // Alive is what a node says of itself while it is heard.
@@ -38,9 +48,12 @@ type Alive struct {
 
 	SeveralBackups bool `json:"several_backups,omitempty"` // its daemon supports VMs with more than one backup
 	Tasks          bool `json:"tasks,omitempty"`           // its daemon runs tasks, and honours deletion protection
+	Reserves       bool `json:"reserves,omitempty"`        // its planner counts the memory by which copies grow
 
 	CanArchive bool                `json:"can_archive,omitempty"`
 	Archived   map[string]Archived `json:"archived,omitempty"` // by VM, of its primaries
+
+	Addresses []AddressReport `json:"addresses,omitempty"` // of its copies' routed cards
 
 	Fence  FenceRehearsal    `json:"fence,omitzero"`
 	Health *Report           `json:"health,omitempty"` // older daemons report none

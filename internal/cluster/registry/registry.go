@@ -32,12 +32,14 @@ type Identity struct {
 	ID         string    `json:"id"`
 	Generation uint64    `json:"generation"`
 	Made       time.Time `json:"made"`
-	Confirmed  time.Time `json:"confirmed,omitzero"` // when this generation began; release 0.8 did not note that
+	Confirmed  time.Time `json:"confirmed,omitzero"` // when an operator or a fence last began a generation; release 0.8 did not note that
+	By         string    `json:"by,omitempty"`       // the host that began this generation
 }
 
 // Snapshot is all of a cluster at one revision. Its lists are in the order of names.
 type Snapshot struct {
 	Revision int64
+	Dumped   bool // it was read from this host's drive, so it may be old, and no host is up in it
 	Identity Identity
 	Nodes    []client.Node
 	Alive    map[string]Alive // by node
@@ -53,6 +55,7 @@ type Snapshot struct {
 	Discards     map[string]Discard        // by the address of a disk
 	Archives     map[string]Archive        // by name
 	FenceDevices map[string]FenceDevice    // by server
+	Origins      []client.Origin           // the clusters that this one was recovered from
 	Tasks        []Task                    // that have not ended
 	Shutdown     *Shutdown                 // of all guests, for a power cut
 	Noted        condition.Memory          // since when conditions last, and which are muted
@@ -68,7 +71,7 @@ func (s *Snapshot) Clone() *Snapshot {
 	c.Alive, c.Claims, c.States, c.Copies, c.Tokens = maps.Clone(s.Alive), maps.Clone(s.Claims), maps.Clone(s.States), maps.Clone(s.Copies), maps.Clone(s.Tokens)
 	c.Storage, c.Discards, c.Archives, c.Mods, c.Stored = maps.Clone(s.Storage), maps.Clone(s.Discards), maps.Clone(s.Archives), maps.Clone(s.Mods), maps.Clone(s.Stored)
 	c.Beside = Beside{maps.Clone(s.Fillings), maps.Clone(s.Schedules), maps.Clone(s.Templates), maps.Clone(s.Verifications),
-		maps.Clone(s.Forks), maps.Clone(s.ArchiveChecks), maps.Clone(s.Proofs), maps.Clone(s.CheckSecrets)}
+		maps.Clone(s.Forks), maps.Clone(s.ArchiveChecks), maps.Clone(s.Proofs), maps.Clone(s.CheckSecrets), maps.Clone(s.AddressAgents)}
 	c.FenceDevices = maps.Clone(s.FenceDevices)
 	for vm, copies := range s.Copies {
 		c.Copies[vm] = maps.Clone(copies)

@@ -27,7 +27,7 @@ type Claim struct {
 	// Backups are the tokens of the backups that the claim kept, separated by spaces.
 	Backups string `json:"backups,omitempty"`
 	// Reserved is the tie-breaker: the next epoch belongs to the same owner, which may have entered it without telling etcd.
-	// No copy can claim that epoch here. Package node/ties has the rules.
+	// No copy can claim that epoch here. Package tiebreak has the rules.
 	Reserved bool `json:"reserved,omitempty"`
 }
 

@@ -40,7 +40,7 @@ func ServersOf(s client.Spec, of func(site.Card) (string, bool)) (names []string
 
 // HasTap reports whether a VM's replicas open a tap device.
 func HasTap(s client.Spec) bool {
-	return slices.ContainsFunc(vmspec.Cards(s), func(c site.Card) bool { _, ok := c.Tap(); return ok })
+	return slices.ContainsFunc(vmspec.Cards(s), func(c site.Card) bool { _, isTap := c.Tap(); _, routed := c.Route(); return isTap || routed })
 }
 
 // CheckMACs refuses a MAC address that another card has on the same bridge or switch.
@@ -67,7 +67,7 @@ func CheckMACs(s *registry.Snapshot, v client.VM) error {
 }
 
 // RenewCards gives a copy of a VM cards that can be used beside the original's: their MAC addresses are
-// derived from the copy's name, and so are the names of the taps that tandem adds to a bridge.
+// derived from the copy's name, and so are the names of the taps that tandem adds to a bridge. A routed card loses its cable.
 func RenewCards(v *client.VM) {
 	cards := vmspec.Cards(v.Spec)
 	if len(cards) == 0 {
@@ -77,6 +77,9 @@ func RenewCards(v *client.VM) {
 	for i, c := range cards {
 		if cfg, _ := c.Tap(); cfg.Bridge != "" {
 			c.Network = fmt.Sprintf("tap:vm-%x-%d%s", id[2:], i, strings.TrimPrefix(c.Network, "tap:"+cfg.Name))
+		}
+		if _, routed := c.Route(); routed {
+			c.Network = "none"
 		}
 		c.MAC = [6]byte{}
 		if len(cards) == 1 && c.Network == "none" { // without an option this would mean no card

@@ -3,6 +3,7 @@
 package specs
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -73,8 +74,8 @@ func setsAddress(word string) bool {
 	return false
 }
 
-// CheckBeside refuses cards with which a VM could not run beside the others: a MAC address that is
-// taken, or a tap device of the VM that it was made from.
+// CheckBeside refuses cards with which a VM could not run beside the others: a MAC address or a routed
+// address that is taken, or a tap device of the VM that it was made from.
 func CheckBeside(s *registry.Snapshot, v client.VM, first string) error {
 	old, _ := s.VM(first)
 	for _, c := range vmspec.Cards(v.Spec) {
@@ -84,5 +85,5 @@ func CheckBeside(s *registry.Snapshot, v client.VM, first string) error {
 			return api.Refuse("%s has the tap device %s: choose another name with --network", first, cfg.Name)
 		}
 	}
-	return CheckMACs(s, v)
+	return cmp.Or(CheckRoute(s, v), CheckMACs(s, v))
 }

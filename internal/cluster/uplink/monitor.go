@@ -57,6 +57,7 @@ type monitor struct {
 	received   uint64    // by the uplinks, at the last step
 	arrived    time.Time // when that number last grew
 	heard      time.Time // zero if nobody has ever answered; then silence means nothing
+	answered   time.Time // like heard, but no pause moves it
 	stepped    time.Time
 	asked      time.Time
 	discovered time.Time
@@ -94,10 +95,13 @@ func (m *monitor) step(now time.Time, packets []packet, received uint64) (out []
 		}
 	}
 	if answered && now.Sub(m.arrived) < askEvery { // it came through an uplink
-		m.heard, m.unanswered = now, 0
+		m.heard, m.answered, m.unanswered = now, now, 0
 	}
 	return append(out, m.next(now)...)
 }
+
+// AnswerGap is the time between two answers from a LAN that works, on a host that watches some bridges.
+func AnswerGap(bridges int) time.Duration { return max(askEvery, requestGap*time.Duration(bridges)) }
 
 // next returns the request that is due, if one is. Stations are asked in turn, and faster while they don't answer.
 func (m *monitor) next(now time.Time) []packet {

@@ -104,10 +104,13 @@ func (w *Watch) Look(now time.Time, hosts []netip.Addr, guests []MAC, bridges in
 	return nil
 }
 
-// portsOf lists the ports of a bridge that are not taps, and adds up the frames that they have received.
+// Answered returns when the LAN has last answered. It is zero if it never has.
+func (w *Watch) Answered() time.Time { return w.monitor.answered }
+
+// portsOf lists the ports of a bridge that are not taps, and adds up the frames that they have received. Any other device is its own port.
 func portsOf(links []netlink.Link, bridge int) (names []string, carrier bool, received uint64) {
 	for _, link := range links {
-		if a := link.Attrs(); a.MasterIndex == bridge && link.Type() != "tuntap" {
+		if a := link.Attrs(); a.MasterIndex == bridge && link.Type() != "tuntap" || a.Index == bridge && link.Type() != "bridge" {
 			names, carrier = append(names, a.Name), carrier || a.RawFlags&unix.IFF_LOWER_UP != 0
 			if a.Statistics != nil {
 				received += a.Statistics.RxPackets

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"tandem/client"
+	"tandem/internal/host/route"
 	"tandem/internal/host/site"
 	"tandem/internal/image"
 	"tandem/internal/machine/catalog"
@@ -24,6 +25,16 @@ func FirstNetwork(s client.Spec) string {
 		return cards[0].Network
 	}
 	return "none"
+}
+
+// Route returns the settings of a VM's routed card, if it has one.
+func Route(s client.Spec) (route.Config, bool) {
+	for _, c := range Cards(s) {
+		if cfg, ok := c.Route(); ok {
+			return cfg, true
+		}
+	}
+	return route.Config{}, false
 }
 
 // Slots returns how many devices a cluster's VM can have. One whose architecture is not known yet counts as a PC.

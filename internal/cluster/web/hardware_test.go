@@ -64,12 +64,14 @@ func hardware(t *testing.T, b *browser) {
 	b.choose("#new-source", "iso")
 	b.until("document.querySelector('#new-replicated-size').required")
 	b.click("#new-card")
+	b.click("#new-card")
+	b.choose("#new-link3", "route")
 	b.shot("create-iso")
-	submit("name", "fw", "bus", "nvme", "cdrom", "/srv/iso/router.iso", "firmware", "bios", "size", "4", "vlan2", "20", "on_crash", "report")
+	submit("name", "fw", "route3", "10.0.0.50, 2001:db8::50", "bus", "nvme", "cdrom", "/srv/iso/router.iso", "firmware", "bios", "size", "4", "vlan2", "20", "on_crash", "report")
 	if want := []string{`DELETE /v1/vms/web/cdrom `, `PUT /v1/vms/web/cdrom {"file":"/srv/iso/rescue.iso"}`, `PATCH /v1/vms/web {"settings":{"on_crash":"reset"}}`,
 		`PATCH /v1/vms/web {"settings":{"boot_order":"cdrom,disk"}}`, `PATCH /v1/vms/web {"settings":{"network":"tap:a","more_networks":["tap:b,vlan=7"]}}`,
 		`POST /v1/vms {"name":"fw","ft":true,"start":true,"spec":{"cpus":1,"memory":1073741824,"disks":["replicated,bus=nvme","empty","empty"],"disk_sizes":[4294967296],` +
-			`"network":"tap:vm-fw-0,bridge=br0,model=e1000e","more_networks":["tap:vm-fw-1,bridge=br0,vlan=20,model=e1000e"],` +
+			`"network":"tap:vm-fw-0,bridge=br0,model=e1000e","more_networks":["tap:vm-fw-1,bridge=br0,vlan=20,model=e1000e","route:10.0.0.50,2001:db8::50,model=e1000e"],` +
 			`"arch":"amd64","firmware":"bios","cdrom":"/srv/iso/router.iso","on_crash":"report"}}`,
 	}; !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())

@@ -244,6 +244,9 @@ func (p *Primary) Reads(d event.DeviceID) bool {
 // known, or one that was lost and may claim.
 func (p *Primary) Followed() bool { return slices.ContainsFunc(p.followers, (*Follower).executes) }
 
+// KeepsLog reports whether any follower gets the entries that are appended now.
+func (p *Primary) KeepsLog() bool { return p.log != nil }
+
 // Outpaced reports whether a backup is still catching up although the guest is down to the least CPU share.
 func (p *Primary) Outpaced() bool {
 	return slices.ContainsFunc(p.followers, func(f *Follower) bool { return f.executes() && !f.holding && f.flow.share <= leastShare })

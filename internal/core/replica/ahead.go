@@ -32,6 +32,9 @@ func newAhead(r *Replica) *ahead {
 // logged implements owner.
 func (a *ahead) logged(e event.Entry) { a.log = append(a.log, e) }
 
+// hasReaders implements owner. Nobody follows a copy that has not won its claim.
+func (a *ahead) hasReaders() bool { return false }
+
 // emitted implements owner. A disk request is begun when this copy is live: see reissue.
 func (a *ahead) emitted(o event.Output, _ event.Seq) {
 	if _, disk := o.Body.(event.DiskRequest); disk {

@@ -31,6 +31,8 @@ type owner interface {
 	logged(event.Entry)
 	// emitted takes an output, whose mark is the newest entry.
 	emitted(o event.Output, mark event.Seq)
+	// hasReaders reports whether the log goes anywhere: to a follower, a recording or an archive.
+	hasReaders() bool
 }
 
 func newLive(r *Replica, o owner) *live { return &live{Replica: r, owner: o} }

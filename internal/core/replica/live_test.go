@@ -28,9 +28,10 @@ type deafOwner struct{}
 
 func (deafOwner) logged(event.Entry)              {}
 func (deafOwner) emitted(event.Output, event.Seq) {}
+func (deafOwner) hasReaders() bool                { return false }
 
 // A busy guest's frames are collected on time even if no input arrives, because all its clients may be waiting.
-// Any other guest keeps running, and is hashed more often.
+// Any other guest keeps running.
 func TestBusySliceEndsWithoutInput(t *testing.T) {
 	cfg := machinetest.Config(t, 1, "-DWORK=100000000")
 	datagram := make([]byte, 60)
@@ -62,9 +63,6 @@ func TestBusySliceEndsWithoutInput(t *testing.T) {
 		}
 		if longest < batching.CollectEvery || (longest < 2*batching.CollectEvery) != loaded {
 			t.Errorf("loaded is %v, and the guest ran for up to %d ns at a time", loaded, longest)
-		}
-		if r.recordHash(); (r.nextHash-r.now > r.cfg.HashEvery) != loaded {
-			t.Errorf("loaded is %v, and the next hash is due in %d ns", loaded, r.nextHash-r.now)
 		}
 	}
 }

@@ -226,7 +226,7 @@ func (p *pair) config(c *copyOf) replica.Config {
 	if p.reads {
 		cfg.Reads = cfg.Reads.With(machinetest.DiskSlot)
 	}
-	cfg.Slice, cfg.HashEvery, cfg.HashSteps = 2000, 5*ft.Millisecond, 0
+	cfg.Slice, cfg.HashEvery = 2000, 5*ft.Millisecond
 	if p.checkpoints {
 		cfg = cfg.WithCheckpoints(checkpoint.Config{MaxDelay: p.maxDelay, CompareEvery: cmp.Or(p.compareEvery, 20*ms)})
 	}

@@ -299,6 +299,9 @@ func (r *primary) logged(e event.Entry) {
 	}
 }
 
+// hasReaders implements owner.
+func (r *primary) hasReaders() bool { return r.ft.KeepsLog() || r.cfg.Sink != nil || r.archiver != nil }
+
 // takeInputs records what arrived for the machine. One that waits is told the
 // time first.
 func (r *primary) takeInputs() {

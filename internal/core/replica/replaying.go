@@ -17,7 +17,6 @@ type replaying struct {
 	*replay.Recorder
 
 	nextHash ft.Time
-	hashStep event.Step
 	owed     ft.Time // what the machine will rest, once that is worth it
 	usual    ft.Time // that a turn of the machine takes
 }
@@ -103,9 +102,7 @@ func (r *replaying) run(due ft.Time) {
 	case event.StopClock:
 		r.record(r.pace.tick(r.m, r.now))
 	}
-	if r.hashDue() {
-		r.recordHash()
-	}
+	r.hash()
 	r.rest(took)
 }
 
@@ -115,22 +112,14 @@ func (r *replaying) runsOn() bool {
 	return r.done == nil && r.plan().Mute
 }
 
-func (r *replaying) recordHash() {
-	r.RecordHash(true)
-	wait := r.cfg.HashEvery
-	if r.plan().Loaded {
-		wait *= batching.RarerHashes
+// hash logs the machine's hash if that is due, and if anybody will compare it.
+func (r *replaying) hash() {
+	if r.now < r.nextHash {
+		return
 	}
-	r.hashStep, r.nextHash = r.m.Step(), r.now+wait
-}
-
-// idleHashes is how many times rarer the hashes of a machine are that does next to nothing:
-// they would cost as much as its timers.
-const idleHashes = 10
-
-func (r *replaying) hashDue() bool {
-	steps, late := r.m.Step()-r.hashStep, r.now-r.nextHash
-	return steps > 0 && late >= 0 && (steps >= r.cfg.HashSteps || late >= (idleHashes-1)*r.cfg.HashEvery)
+	if r.nextHash = r.now + r.cfg.HashEvery; r.owner.hasReaders() {
+		r.RecordHash(true)
+	}
 }
 
 // leastRest is how long a machine rests at least that may not have all of its CPU: to

@@ -37,10 +37,9 @@ type Config struct {
 	// Slice is the number of steps that the machine executes in one go, at first: where
 	// time passes meanwhile, it follows how fast the machine is.
 	Slice event.Step
-	// HashEvery is the time between two hash entries of a machine that runs; ten times
-	// that where it has executed fewer than HashSteps since the last.
+	// HashEvery is the time between two hash entries of a machine that runs. A hash write-protects up to a fixed number
+	// of pages, which is most of its cost, so this bounds the share of the time that hashes take.
 	HashEvery ft.Time
-	HashSteps event.Step
 	// Console is the one that the terminal belongs to; what others print is dropped.
 	Console event.DeviceID
 	// Reads are the disks that a backup reads itself, so that the log need not carry what
@@ -76,7 +75,7 @@ type Config struct {
 
 // DefaultConfig returns the values of the product but for the identities in FT.
 func DefaultConfig() Config {
-	return Config{FT: ft.Defaults(), Slice: 10_000, HashEvery: 100 * ft.Millisecond, HashSteps: 1_000_000, Console: event.UART, CloneShare: 500, SettleEvery: settleEvery,
+	return Config{FT: ft.Defaults(), Slice: 10_000, HashEvery: ft.Second, Console: event.UART, CloneShare: 500, SettleEvery: settleEvery,
 		HangTimeout: DefaultHangTimeout}
 }
 

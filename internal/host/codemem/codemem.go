@@ -6,9 +6,11 @@
 package codemem
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,6 +23,8 @@ type Memory struct {
 	rx []byte
 
 	unmapRW, unmap func([]byte) error
+
+	enlarged atomic.Int64 // the bytes that Enlarge has passed
 }
 
 // memfd is the system call; tests replace it.
@@ -86,24 +90,52 @@ func (m *Memory) Enlarge() {
 	if os.Getpagesize() != 4096 {
 		return
 	}
-	rest, before := m.rx, []byte(nil)
-	for wait := soonest; len(rest) >= hugePage; time.Sleep(wait) {
+	for wait := soonest; ; time.Sleep(wait) {
 		wait = min(2*wait, latest)
-		for len(rest) >= hugePage && begun(before) {
-			next := rest[:hugePage]
-			_ = unix.Madvise(next[:4096], unix.MADV_POPULATE_READ) // what has no page can't become a huge one
-			if unix.Madvise(next, unix.MADV_COLLAPSE) == unix.EINVAL {
-				return // otherwise the host has none to spare now
+		for m.isNextDue() {
+			if !m.enlargeNext() {
+				return
 			}
-			before, rest, wait = next, rest[hugePage:], soonest
+			wait = soonest
 		}
 	}
 }
 
-// begun reports whether there is code in a huge page, at its beginning or behind a gap there. No page is as good as one.
+// isNextDue reports whether the last huge page has code, and there is room for another.
+func (m *Memory) isNextDue() bool {
+	at := int(m.enlarged.Load())
+	return at+hugePage <= len(m.rx) && (at == 0 || begun(m.rx[at-hugePage:]))
+}
+
+// enlargeNext makes one more huge page, if the host has one to spare. It reports whether the kernel can do that at all.
+func (m *Memory) enlargeNext() bool {
+	at := m.enlarged.Load()
+	next := m.rx[at:][:hugePage]
+	_ = unix.Madvise(next[:4096], unix.MADV_POPULATE_READ) // what has no page can't become a huge one
+	err := unix.Madvise(next, unix.MADV_COLLAPSE)
+	m.enlarged.CompareAndSwap(at, at+hugePage) // unless Release has gone back meanwhile
+	return !errors.Is(err, unix.EINVAL)
+}
+
+// spare is how much Release keeps, because the hot code is about to be translated again.
+const spare = 8 << 20
+
+// Release gives the host most pages of an unused part of RW, which then reads as zeros. It ignores other memory.
+func (m *Memory) Release(unused []byte) {
+	at := address(unused) - address(m.RW)
+	if at >= uintptr(len(m.RW)) {
+		return
+	}
+	from, to := (int(at)+spare)&^(hugePage-1), (int(at)+len(unused))&^(hugePage-1)
+	if from < to && unix.Madvise(m.RW[from:to], unix.MADV_REMOVE) == nil {
+		m.enlarged.Store(min(m.enlarged.Load(), int64(from)))
+	}
+}
+
+// begun reports whether there is code in a huge page, at its beginning or behind a gap there.
 func begun(page []byte) bool {
 	written := func(b byte) bool { return b != 0 }
-	return page == nil || slices.ContainsFunc(page[:4096], written) || slices.ContainsFunc(page[hugePage/2:][:4096], written)
+	return slices.ContainsFunc(page[:4096], written) || slices.ContainsFunc(page[hugePage/2:][:4096], written)
 }
 
 // RX is the address of the executable view of the same bytes.

@@ -51,7 +51,9 @@ func TestEnlarge(t *testing.T) {
 	for at := 0; at < len(m.RW); at += 4096 {
 		m.RW[at] = byte(1 + at>>12)
 	}
-	m.Enlarge()
+	for m.isNextDue() && m.enlargeNext() {
+		t.Log("a huge page more")
+	}
 	for at := 0; at < len(m.rx); at += 4096 {
 		if m.rx[at] != byte(1+at>>12) || m.rx[at+1] != 0 {
 			t.Fatalf("page %d is another one now", at>>12)

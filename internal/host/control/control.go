@@ -126,6 +126,7 @@ type Status struct {
 
 	Addresses []CardAddress `json:"addresses,omitempty"` // at which the guest should answer
 	Rehearsal *Rehearsal    `json:"rehearsal,omitempty"` // of a copy that was started with --rehearse
+	Arrivals  []Arrival     `json:"arrivals,omitempty"`  // of a primary's routed cards
 
 	Agent       *client.GuestInfo `json:"agent,omitempty"`        // while the guest agent answers
 	GuestFrozen bool              `json:"guest_frozen,omitempty"` // the agent has not confirmed a thaw in time
@@ -204,6 +205,7 @@ type Server struct {
 	agent     atomic.Pointer[agent.Client]
 	freezes   atomic.Bool // the agent does, for a snapshot
 	rehearsal atomic.Pointer[func([]CardAddress) *Rehearsal]
+	arrivals  atomic.Pointer[func() []Arrival]
 	remains   atomic.Pointer[func() (Remains, error)]
 	archive   atomic.Pointer[func(net.Conn)]
 	under     *command // begun, not yet answered; the loop's
@@ -276,6 +278,9 @@ func (s *Server) getStatus(w http.ResponseWriter, _ *http.Request) {
 	st.Goroutines, st.Program = runtime.NumGoroutine(), Program
 	if report := s.rehearsal.Load(); report != nil {
 		st.Rehearsal = (*report)(st.Addresses)
+	}
+	if report := s.arrivals.Load(); report != nil {
+		st.Arrivals = (*report)()
 	}
 	if a := s.agent.Load(); a != nil {
 		st.Agent, st.GuestFrozen = a.Info(), a.Frozen()

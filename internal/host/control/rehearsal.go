@@ -18,6 +18,8 @@ type Rehearsal struct {
 	Disk    *Attempt   `json:"disk,omitempty"` // a flushed write beside its replicated disks
 	Arbiter *Attempt   `json:"arbiter,omitempty"`
 	Taps    []TapTests `json:"taps,omitempty"`
+
+	RoutedMTU int `json:"routed_mtu,omitempty"` // that its server's uplink has to carry for a routed card
 }
 
 // Attempt is a test that is repeated every few seconds.

@@ -47,8 +47,8 @@ func (a *readAhead) hasRoom() bool {
 }
 
 // exchange is the connection's task on the offload thread.
-func (c *conn) exchange() (worked bool) {
-	worked = c.out.sendHandedOver()
+func (c *conn) exchange() {
+	c.out.sendHandedOver()
 	a := &c.ahead
 	a.mu.Lock()
 	for a.hasRoom() {
@@ -61,11 +61,9 @@ func (c *conn) exchange() (worked bool) {
 		a.queue.Push(arrival{b, err})
 	}
 	a.mu.Unlock()
-	if a.queue.Len() == 0 {
-		return worked
+	if a.queue.Len() > 0 {
+		c.link.loop.Wake()
 	}
-	c.link.loop.Wake()
-	return true
 }
 
 // receive returns the next packet, or EAGAIN. It reads the socket only if look is set, and never waits for the

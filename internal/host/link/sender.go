@@ -100,11 +100,10 @@ func (s *sender) handOver() {
 	}
 }
 
-func (s *sender) sendHandedOver() (worked bool) {
-	if worked = s.handed.Load() && s.handed.Swap(false); worked {
+func (s *sender) sendHandedOver() {
+	if s.handed.Load() && s.handed.Swap(false) {
 		s.sendNow()
 	}
-	return worked
 }
 
 // sendNow encrypts and writes what is queued, or has the writer do it if it may take long.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -24,6 +25,7 @@ type MMU struct {
 	low      []byte // somewhere in it is Low
 	reserved map[uintptr]uintptr
 	releases []func() // of the faults
+	price    price
 }
 
 const (
@@ -33,7 +35,7 @@ const (
 
 // New returns that for a machine's memory and code, on a host that has passed Check.
 func New(memory *ram.RAM, code *codemem.Memory) (m *MMU, err error) {
-	m = &MMU{memory: memory, code: code, reserved: map[uintptr]uintptr{}}
+	m = &MMU{memory: memory, code: code, reserved: map[uintptr]uintptr{}, price: price{mean: usualPrice}}
 	if m.low, err = unix.Mmap(-1, 0, core.LowSize+hugePage, protection(true), private|below2G); err != nil {
 		return nil, fmt.Errorf("memory below 2 GiB: %w", err)
 	}
@@ -124,6 +126,7 @@ func (m *MMU) Map(at, n uintptr, off uint64, stores bool) bool {
 	if err != nil {
 		return false
 	}
+	defer m.price.noteSince(time.Now())
 	_, ok := mmap(at, n, protection(stores), unix.MAP_SHARED|unix.MAP_FIXED|unix.MAP_POPULATE, file, off)
 	return ok
 }

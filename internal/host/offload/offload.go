@@ -25,14 +25,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The pause between two rounds of an active thread. It doubles while the tasks find nothing to do.
-const (
-	shortPause = 40 * time.Microsecond
-	longPause  = 160 * time.Microsecond
-)
+// pause is the time between two rounds of an active thread. A shorter one makes smaller batches, and so lowers the rate.
+const pause = 100 * time.Microsecond
 
-// Task does the system calls that are waiting, without blocking, and reports whether there were any.
-type Task func() (worked bool)
+// Task does the system calls that are waiting, without blocking.
+type Task func()
 
 // Thread runs its tasks in rounds. A nil Thread is never active. Its methods are for the guest's thread.
 type Thread struct {
@@ -96,10 +93,8 @@ func (t *Thread) run() {
 	runtime.LockOSThread()
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0) // otherwise each pause is 50 µs longer
 	for range t.changed {
-		for pause := shortPause; t.active.Load(); {
-			if pause = min(2*pause, longPause); t.tryRound() {
-				pause = shortPause
-			}
+		for t.active.Load() {
+			t.tryRound()
 			_ = unix.Nanosleep(new(unix.NsecToTimespec(int64(pause))), nil) // without Go's scheduler
 		}
 		t.mu.Lock()
@@ -108,20 +103,17 @@ func (t *Thread) run() {
 	}
 }
 
-// tryRound runs a round unless another thread is running one, which counts as work. It does not wait, because
-// the other thread would have to wake this one.
-func (t *Thread) tryRound() (worked bool) {
-	if !t.mu.TryLock() {
-		return true
+// tryRound runs a round unless another thread is running one. It does not wait, because the other thread would have to wake this one.
+func (t *Thread) tryRound() {
+	if t.mu.TryLock() {
+		defer t.mu.Unlock()
+		t.round()
 	}
-	defer t.mu.Unlock()
-	return t.round()
 }
 
 // round runs the tasks. The caller holds mu.
-func (t *Thread) round() (worked bool) {
+func (t *Thread) round() {
 	for _, task := range t.tasks {
-		worked = (*task)() || worked
+		(*task)()
 	}
-	return worked
 }

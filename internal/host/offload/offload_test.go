@@ -36,12 +36,10 @@ func expect[T comparable](t *testing.T, done <-chan T, want T) {
 func TestNothingIsForgotten(t *testing.T) {
 	thread := newThread(t)
 	queue, done := offload.NewQueue[int](4), make(chan int, 1)
-	defer thread.Add(func() bool {
-		v, ok := queue.Pop()
-		if ok {
+	defer thread.Add(func() {
+		if v, ok := queue.Pop(); ok {
 			done <- v
 		}
-		return ok
 	})()
 	for i := range 200 {
 		thread.Activate(true)

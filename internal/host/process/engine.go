@@ -29,6 +29,7 @@ type Engine struct {
 	path  string       // of perf
 	shelf *host.Shelf  // for what machines boot, or nil
 	used  *machine.Machine
+	code  []*codemem.Memory
 	lacks func() []string // of AVX-512, the host
 
 	listAt *uint64 // see EngineConfig
@@ -115,6 +116,7 @@ func (e *Engine) Use(m *machine.Machine, memory *ram.RAM) error {
 		return err
 	}
 	m.Translate(code.RW, code.RX())
+	m.OnFlush(e.releaseCode)
 	if mapped > 0 {
 		e.lendMMU(m, memory, mapped)
 	}
@@ -134,15 +136,23 @@ func (e *Engine) newCode(size int) (*codemem.Memory, error) {
 	}
 	code, err := alloc(size)
 	if err == nil {
+		e.code = append(e.code, code)
 		go code.Enlarge()
 	}
 	return code, err
+}
+
+func (e *Engine) releaseCode(unused []byte) {
+	for _, code := range e.code {
+		code.Release(unused)
+	}
 }
 
 // lendMMU gives a machine the host's, with so much memory for code. Where the host refuses, the machine is only slower.
 func (e *Engine) lendMMU(m *machine.Machine, memory *ram.RAM, size int) {
 	if code, err := e.newCode(size); err == nil {
 		if unit, err := mmu.New(memory, code); err == nil {
+			unit.MeasurePrice()
 			m.UseMMU(unit)
 		}
 	}

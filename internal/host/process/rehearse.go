@@ -5,6 +5,7 @@ package process
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -91,8 +92,9 @@ func (c *running) rehearse(ctx context.Context) {
 		arbiter.begin(true)
 		go arbiter.repeat(ctx, func() bool { return true }, a.Rehearse)
 	}
+	c.control.OnArrivals(c.arrivals)
 	c.control.OnRehearsal(func(addresses []control.CardAddress) *control.Rehearsal {
-		r := &control.Rehearsal{Disk: disk.report(), Arbiter: arbiter.report()}
+		r := &control.Rehearsal{Disk: disk.report(), Arbiter: arbiter.report(), RoutedMTU: c.site.RoutedMTU()}
 		for _, t := range c.site.TestedTaps() {
 			for _, a := range addresses {
 				if a.Slot == t.Slot {
@@ -108,13 +110,32 @@ func (c *running) rehearse(ctx context.Context) {
 	})
 }
 
-// sizeTestFrames gives the test frames the MTU of the machine, which a backup learns only from its clone.
+// sizeTestFrames gives the test frames and the routed card the MTU of the machine, which a backup learns only from its clone.
 func (c *running) sizeTestFrames(m *machine.Machine) {
+	c.site.SizeRoutedCard(m.Config().Devices)
 	for _, t := range c.site.TestedTaps() {
 		if devices := m.Config().Devices; t.Slot < len(devices) {
 			t.SetEchoSize(cmp.Or(int(devices[t.Slot].MTU), site.EthernetMTU))
 		}
 	}
+}
+
+// arrivals says by which ways packets reach the routed card.
+func (c *running) arrivals() (list []control.Arrival) {
+	age := func(d time.Duration) *float64 {
+		if d == 0 {
+			return nil
+		}
+		return new(d.Seconds())
+	}
+	for _, a := range c.site.Arrivals() {
+		confirmed := map[netip.Addr]float64{}
+		for ip, ago := range a.Confirmed {
+			confirmed[ip] = ago.Seconds()
+		}
+		list = append(list, control.Arrival{Address: a.Address, Direct: age(a.Direct), Forwarded: age(a.Forwarded), Confirmed: confirmed, Asked: a.Asked})
+	}
+	return list
 }
 
 func tapTests(name string, e tap.Echoes, deleted bool) control.TapTests {

@@ -4,12 +4,12 @@ package ram
 
 import (
 	"bytes"
-	"errors"
-	"fmt"
 	"os"
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"tandem/internal/base/sparse"
 )
 
 // The file of share.go can outlive its process, and be the starting point of another copy's memory.
@@ -45,18 +45,8 @@ func (r *RAM) Adopt(file int) (has func(off uint64) bool, err error) {
 		return nil, err
 	}
 	data := make([]bool, size/page) // reading a hole would fill it
-	for end := int64(0); ; {
-		start, err := unix.Seek(file, end, unix.SEEK_DATA)
-		if errors.Is(err, unix.ENXIO) {
-			break
-		}
-		if err == nil {
-			end, err = unix.Seek(file, start, unix.SEEK_HOLE)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read the memory of an earlier copy: %w", err)
-		}
-		for off := uint64(start); off < min(uint64(end), size); off += page {
+	for start, end := range sparse.Ranges(sparse.Descriptor(file), size) {
+		for off := start; off < end; off += page {
 			data[off/page] = true
 		}
 	}

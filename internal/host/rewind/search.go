@@ -11,9 +11,9 @@ import (
 	"slices"
 	"sync"
 
+	"tandem/internal/base/sparse"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
-	"tandem/internal/services/filedisk"
 )
 
 // Search runs copies of one moment after another. Each replay continues from the latest earlier moment that was tried, so a bisection
@@ -97,7 +97,7 @@ func (j *Job) copyDisks(from *Job) error {
 			return err
 		}
 		for at, size := uint64(0), uint64(info.Size()); at < size; {
-			start, end := filedisk.NextData(old.file, at, size)
+			start, end := sparse.Next(old.file, at, size)
 			if _, err := io.Copy(io.NewOffsetWriter(d.file, int64(start)), io.NewSectionReader(old.file, int64(start), int64(end-start))); err != nil {
 				return err
 			}

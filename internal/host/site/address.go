@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
 	"tandem/internal/services/netswitch"
 )
@@ -48,6 +49,7 @@ func HoldMAC(mac [6]byte) bool {
 func CheckNetwork(s string) error {
 	address, isSwitch := strings.CutPrefix(s, "switch:")
 	device, isTap := strings.CutPrefix(s, tapPrefix)
+	addresses, routed := strings.CutPrefix(s, route.Prefix)
 	switch {
 	case s == "user" || s == "none":
 		return nil
@@ -56,6 +58,9 @@ func CheckNetwork(s string) error {
 	case isTap:
 		_, err := tap.Parse(device)
 		return err
+	case routed:
+		_, err := route.Parse(addresses)
+		return err
 	}
-	return fmt.Errorf("%s: choose user, switch:ADDRESS, tap:NAME or none", s)
+	return fmt.Errorf("%s: choose user, route:ADDRESS, switch:ADDRESS, tap:NAME or none", s)
 }

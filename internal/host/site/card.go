@@ -12,6 +12,7 @@ import (
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
+	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/netswitch"
@@ -72,9 +73,11 @@ func ParseCard(text string) (c Card, err error) {
 			err = bad
 		}
 	}
-	switch {
+	switch _, routed := c.Route(); {
 	case err != nil:
 		return c, err
+	case routed && c.VLAN != 0:
+		return c, errors.New("a routed card has no VLAN: leave out vlan=, and give the servers an address in that VLAN, or use a bridge")
 	case c.Network == "user" && c.VLAN != 0:
 		return c, errors.New("the user network has no VLANs: leave out vlan=, or use a switch or a tap")
 	}
@@ -114,7 +117,11 @@ func parseVLAN(text string) (uint16, error) {
 func (c Card) conflict(other Card) error {
 	a, isTap := c.Tap()
 	b, _ := other.Tap()
+	_, routed := c.Route()
+	_, otherRouted := other.Route()
 	switch {
+	case routed && otherRouted:
+		return errors.New("only one card can be routed, because it has the guest's default route: connect the others to a bridge, or give one card both addresses")
 	case c.MAC != vswitch.MAC{} && c.MAC == other.MAC:
 		return fmt.Errorf("two cards have the MAC address %v: give each card its own", c.MAC)
 	case isTap && a.Name == b.Name:
@@ -153,6 +160,15 @@ func (c Card) Tap() (cfg tap.Config, ok bool) {
 	return cfg, ok
 }
 
+// Route returns the settings of a routed card.
+func (c Card) Route() (cfg route.Config, ok bool) {
+	text, ok := strings.CutPrefix(c.Network, route.Prefix)
+	if ok {
+		cfg, _ = route.Parse(text) // ParseCard reports the error
+	}
+	return cfg, ok
+}
+
 // Switch returns the address of the card's switch, if it has one.
 func (c Card) Switch() (address string, ok bool) { return strings.CutPrefix(c.Network, "switch:") }
 
@@ -179,7 +195,10 @@ func (c Card) Segment() string {
 }
 
 // Shared reports whether other machines can see the card's MAC address.
-func (c Card) Shared() bool { return c.Network != "user" && c.Network != "none" }
+func (c Card) Shared() bool {
+	_, routed := c.Route()
+	return c.Network != "user" && c.Network != "none" && !routed
+}
 
 // WithMACs gives every card that lacks one a MAC address: base to the first card, and to each other card an
 // address that is derived from base and the card's position.

@@ -31,6 +31,8 @@ type DiskDir string
 const (
 	diskSuffix = ".raw"
 	dirMark    = "disks" + markSuffix
+
+	rehearsalFile = "rehearsal"
 )
 
 var replicatedAddress = regexp.MustCompile(`^` + world.ReplicatedPrefix + `[0-9a-f]{12}$`)
@@ -44,6 +46,12 @@ func NewReplicated() string {
 
 // IsReplicated reports whether an address is a valid one of a replicated disk.
 func IsReplicated(address string) bool { return replicatedAddress.MatchString(address) }
+
+// IsDiskFile reports whether a file in a DiskDir is one that a copy opens.
+func IsDiskFile(name string) bool {
+	id, rest, _ := strings.Cut(name, diskSuffix)
+	return name == dirMark || name == rehearsalFile || IsReplicated(world.ReplicatedPrefix+id) && rest != asideSuffix
+}
 
 // Resolve returns the file of a replicated disk. Any other address is returned as it is.
 func (d DiskDir) Resolve(address string) string {

@@ -9,6 +9,7 @@ import (
 	"tandem/internal/core/world"
 	"tandem/internal/host/confine"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/route"
 	"tandem/internal/services/filedisk"
 	"tandem/internal/services/netswitch"
 )
@@ -37,7 +38,7 @@ func (s *Site) Needs() (n confine.Needs) {
 		}
 		addr, isSwitch := strings.CutPrefix(slot.Network, "switch:")
 		switch {
-		case strings.HasPrefix(slot.Network, tapPrefix):
+		case strings.HasPrefix(slot.Network, tapPrefix), strings.HasPrefix(slot.Network, route.Prefix):
 			n.Links = true
 		case slot.Network == "user": // which resolves for its guest
 			n.Names = true

@@ -42,5 +42,5 @@ func (s *Site) TestedTaps() []TestedTap {
 
 // RehearseMark writes and flushes a file beside the replicated disks, just as a claim writes their mark.
 func (s *Site) RehearseMark() error {
-	return atomicfile.Write(filepath.Join(string(s.cfg.Disks), "rehearsal"), 0o600, []byte(markForm))
+	return atomicfile.Write(filepath.Join(string(s.cfg.Disks), rehearsalFile), 0o600, []byte(markForm))
 }

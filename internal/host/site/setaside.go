@@ -12,12 +12,14 @@ import (
 	hostfiles "tandem/internal/host"
 )
 
-// A DiskDir can have two more kinds of files, which only daemons use:
+// A DiskDir can have three more kinds of files, which only daemons use:
 //
 //	disks.tandem.doubted   the mark, after its host was told to continue alone: another host may have newer copies
+//	disks.tandem.alone     the last claim with which a primary has continued alone on these disks, by the tie-breaker
 //	ID.raw.aside           the former address of a copy that was set aside
 const (
 	doubtedSuffix = ".doubted"
+	aloneSuffix   = ".alone"
 	asideSuffix   = ".aside"
 )
 
@@ -44,6 +46,20 @@ func (d DiskDir) DoubtedMark() world.DiskMark {
 	}
 	m, _ := loadMark(d.MarkFile() + doubtedSuffix) // a damaged mark has no claims
 	return m
+}
+
+// NoteAlone stores a claim that the tie-breaker is about to give. It does nothing if there are no disks.
+func (d DiskDir) NoteAlone(claim []byte) error {
+	if err := atomicfile.Write(d.MarkFile()+aloneSuffix, 0o600, claim); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Alone returns that claim, or nothing.
+func (d DiskDir) Alone() []byte {
+	claim, _ := hostfiles.ReadPlain(d.MarkFile()+aloneSuffix, maxMark) // the daemon has a copy in its state directory
+	return claim
 }
 
 // SetAside gives the copy of a disk a new address that no VM uses, and returns it.

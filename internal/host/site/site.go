@@ -76,6 +76,7 @@ type Site struct {
 	taps [event.MaxSlots]*tap.Tap // of a backup: silent, for the day it goes live
 
 	started [event.MaxSlots]*tap.Tap // by the last Open
+	routed  routedCard
 
 	mu  sync.Mutex
 	own [event.MaxSlots]*filedisk.Disk // replicated disks, open for the life of the process
@@ -121,6 +122,12 @@ func (s *Site) Prepare() (err error) {
 				return err
 			}
 		}
+		if cfg, ok := (Card{Network: slot.Network}).Route(); ok {
+			if err = s.routed.prepare(cfg, i, slot.MAC); err != nil {
+				s.Release()
+				return err
+			}
+		}
 	}
 	return nil
 }
@@ -128,6 +135,7 @@ func (s *Site) Prepare() (err error) {
 // Release undoes Prepare, and closes the replicated disks of a backup.
 func (s *Site) Release() {
 	s.closeReplicated()
+	s.routed.release()
 	for i, t := range s.taps {
 		if t != nil {
 			t.Close()
@@ -412,6 +420,9 @@ func (s *Site) openNetwork(i int, epoch event.Epoch) (world.Network, error) {
 	if cfg, ok := strings.CutPrefix(slot.Network, tapPrefix); ok {
 		return s.startTap(i, cfg)
 	}
+	if cfg, ok := (Card{Network: slot.Network}).Route(); ok {
+		return s.routed.start(cfg, i, slot.MAC, s.cfg.Loop)
+	}
 	if slot.Network == "user" {
 		if epoch > 0 {
 			return nil, errors.New("network user: this network can't survive a failover; a protected VM needs switch:ADDRESS or tap:NAME")
@@ -425,7 +436,7 @@ func (s *Site) openNetwork(i int, epoch event.Epoch) (world.Network, error) {
 	}
 	addr, ok := strings.CutPrefix(slot.Network, "switch:")
 	if !ok {
-		return nil, fmt.Errorf("network %q: choose user, switch:ADDRESS, tap:NAME or none", slot.Network)
+		return nil, fmt.Errorf("network %q: choose user, route:ADDRESS, switch:ADDRESS, tap:NAME or none", slot.Network)
 	}
 	p, err := netswitch.Dial(addr, netswitch.Hello{VM: s.cfg.VM, Epoch: epoch, MAC: slot.MAC, Offloads: true, Keep: true}, s.cfg.Wake)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"tandem/internal/base/sparse"
 	"tandem/internal/core/world"
 	"tandem/internal/host"
 	"tandem/internal/machine/event"
@@ -46,9 +47,9 @@ func (p plain) ReadAt(b []byte, off uint64) error {
 	return p.sums.Check(b, off)
 }
 
-// NextData implements sparse.
+// NextData implements sparseSource.
 func (p plain) NextData(off uint64) (start, end uint64, err error) {
-	start, end = filedisk.NextData(p.f, off, p.size)
+	start, end = sparse.Next(p.f, off, p.size)
 	return start, end, nil
 }
 

@@ -23,8 +23,8 @@ const (
 	maxExtents = 1 << 20
 )
 
-// sparse is a Source that knows its holes, as filedisk.File.NextData describes.
-type sparse interface {
+// sparseSource is a Source that knows its holes, as filedisk.File.NextData describes.
+type sparseSource interface {
 	NextData(off uint64) (start, end uint64, err error)
 }
 
@@ -45,7 +45,7 @@ func dataOf(from Source) (list extents, err error) {
 		defer holes.Close()
 		return walk(holes, size)
 	}
-	if holes, ok := from.(sparse); ok {
+	if holes, ok := from.(sparseSource); ok {
 		return walk(holes, size)
 	}
 	return extents{{0, size}}, nil
@@ -76,7 +76,7 @@ func DataAt(ctx context.Context, address string, each func(start, end uint64)) e
 	return err
 }
 
-func walk(holes sparse, size uint64) (list extents, err error) {
+func walk(holes sparseSource, size uint64) (list extents, err error) {
 	for off := uint64(0); off < size; {
 		start, end, err := holes.NextData(off)
 		if err != nil {

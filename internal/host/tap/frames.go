@@ -58,8 +58,8 @@ func (t *Tap) Flush() {
 }
 
 // exchange is the tap's task on the offload thread.
-func (t *Tap) exchange() (worked bool) {
-	worked = t.transmit()
+func (t *Tap) exchange() {
+	t.transmit()
 	n := 0
 	for n < maxIncoming && t.receive() {
 		n++
@@ -67,7 +67,6 @@ func (t *Tap) exchange() (worked bool) {
 	if n > 0 {
 		t.loop.Wake()
 	}
-	return worked || n > 0
 }
 
 // receive reads one frame into the queue, and reports whether there was one.
@@ -115,18 +114,15 @@ func (t *Tap) parse(b []byte) (f event.Frame, ok bool) {
 	return f, true
 }
 
-// transmit writes the frames that are queued now, and reports whether there were any. The kernel
-// takes a frame at once or not at all.
-func (t *Tap) transmit() bool {
+// transmit writes the frames that are queued now. The kernel takes a frame at once or not at all.
+func (t *Tap) transmit() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n := t.outgoing.Len()
-	for range n {
+	for range t.outgoing.Len() {
 		if f, _ := t.outgoing.Pop(); !vswitch.Check(f) || t.write(f) != nil {
 			t.dropped.Add(1)
 		}
 	}
-	return n > 0
 }
 
 func (t *Tap) write(f event.Frame) error {

@@ -51,7 +51,7 @@ func (p *project) adapt(ctx context.Context) {
 	for _, name := range p.ServiceNames() {
 		p.adaptGuest(p.Services[name])
 	}
-	p.merged = p.merged || p.env.usesLogin()
+	p.merged = p.merged || p.env.usesLogin() || len(p.documents) > 2
 }
 
 // drop removes a key that a service can run without.
@@ -173,7 +173,7 @@ func (p *project) adaptGuest(s types.ServiceConfig) {
 			p.warn(where, "%s takes port 22, so the guest's own ssh server gets another: log in with tandem ssh --port %s", s.Name, otherSSHPort)
 		}
 		if !slices.Contains([]string{"", "0.0.0.0", "::", "::1"}, port.HostIP) && !strings.HasPrefix(port.HostIP, "127.") {
-			p.warn(where, "%s starts only if the guest has the address %s", s.Name, port.HostIP)
+			p.warn(where, "%s starts only if the guest has the address %s: give the VM that address, or take it out of the port", s.Name, port.HostIP)
 		}
 	}
 }

@@ -49,9 +49,7 @@ func (p *project) checkService(s types.ServiceConfig) {
 			p.refuse(at("devices", strconv.Itoa(i)), "%s: %s", d.Source, noDevice)
 		}
 	}
-	unset := slices.DeleteFunc(sorted(s.Environment), func(name string) bool {
-		return s.Environment[name] != nil || peek(p.changes, "services", s.Name, "environment")[name] != nil
-	})
+	unset := slices.DeleteFunc(sorted(s.Environment), func(name string) bool { return s.Environment[name] != nil })
 	if len(unset) > 0 {
 		p.warn(at("environment"), "neither .env nor the shell has a value for %s", strings.Join(unset, ", "))
 	}

@@ -3,7 +3,10 @@
 // Package compose builds a Compose project into a Debian server, whose own Docker and Compose run it. The project comes from this host
 // or over ssh, and may bring the data of the stack that runs there:
 //
-//	read the files ─► compare with the containers ─► show the plan ─► Debian, images ─► rehearse ─► stop ─► copy the data
+//	read the files ─► follow the containers ─► show the plan ─► Debian, images ─► rehearse and compare ─► stop ─► copy the data
+//
+// What runs is the truth. Where the containers differ from the files, their settings become one more Compose document, so all later steps
+// have one source. The guest's Docker then creates the containers, and whatever still differs in docker inspect is shown.
 //
 // Whatever can fail without the data comes before the stop. The guest gets the Compose file as the user wrote it, if that can work there.
 // What must differ in the guest, such as a path, goes into an override file.
@@ -29,9 +32,11 @@ type Options struct {
 	File      string   // a Compose file or its directory, also as ssh://HOST/PATH
 	Saved     []string // files of docker save, which come before the registries
 	Insecure  bool     // speak HTTP with the registries
-	LeaveOut  []string // volumes and paths whose data is not copied
+	LeaveOut  []string // volumes, paths and container:NAME, whose data is not copied
 	SkipCheck bool     // do not rehearse
 	DryRun    bool     // only show the plan
+
+	SudoPassword func(ctx context.Context, prompt string) string // nil if nobody can be asked
 
 	WithData bool
 	Confirm  func(ctx context.Context, question string) bool // whether the stack may be stopped; nil if nobody can be asked
@@ -82,15 +87,18 @@ func Build(ctx context.Context, o Options, server debian.Options) (*image.Image,
 
 // read finds out all about a project but its images.
 func read(ctx context.Context, o Options, from *origin.Machine, path string, server debian.Options) (*build, error) {
-	p, s := &project{from: from, progress: server.Progress, changes: object{}}, &stack{}
+	p, s := &project{from: from, progress: server.Progress, changes: object{}, off: map[string]bool{}}, &stack{}
 	b := &build{opt: o, project: p, stack: s, pause: pause{project: p, stack: s, confirm: o.Confirm, restart: o.Restart},
 		data: &data{project: p, stack: s, all: o.WithData, leaveOut: o.LeaveOut}}
+	if err := from.UseSudo(ctx, o.SudoPassword); err != nil {
+		return nil, err
+	}
 	file, err := p.locate(ctx, path)
 	if err != nil {
 		return nil, fmt.Errorf("--compose %s: %w: give the path of a Compose file or of its directory", o.File, err)
 	}
 	if err := s.inspect(ctx, from, o.WithData || from.IsRemote()); err != nil && o.WithData {
-		return nil, fmt.Errorf("--with-data needs the Docker of the stack (%w): start it, and be root there", err)
+		return nil, fmt.Errorf("--with-data needs the Docker of the stack (%w): start it, and be root there, or a user with sudo, whose password is asked for only at a terminal", err)
 	} else if err != nil && !errors.Is(err, errNoDocker) {
 		p.warn(p.dir, "it is not known whether the project runs (%v): stop it, if it keeps a database in a directory that is copied", err)
 	}
@@ -98,15 +106,31 @@ func read(ctx context.Context, o Options, from *origin.Machine, path string, ser
 	if err != nil {
 		return nil, err
 	}
+	if err := p.checkFilesExist(ctx, started); err != nil {
+		return nil, err
+	}
 	if err := p.load(ctx, file, started); err != nil {
 		return nil, err
 	}
-	s.follow(p)
+	if err := s.follow(ctx, p); err != nil {
+		return nil, err
+	}
 	p.adapt(ctx)
 	if p.check(); p.err != nil {
 		return nil, p.err
 	}
-	return b, b.data.survey(ctx, server.Dir)
+	if err := b.data.survey(ctx, server.Dir); err != nil {
+		return nil, err
+	}
+	if o.WithData && len(s.containers) == 0 {
+		if err := b.checkAbsentStack(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if b.listLeftBehind(ctx); p.err != nil {
+		return nil, p.err
+	}
+	return b, nil
 }
 
 func (b *build) write(ctx context.Context, site *debian.Site) error {
@@ -126,7 +150,9 @@ func (b *build) write(ctx context.Context, site *debian.Site) error {
 			return err
 		}
 	}
-	copyData := func() error { return cmp.Or(b.data.copy(ctx, site.Rootfs), b.project.write(site.Rootfs)) }
+	copyData := func() error {
+		return cmp.Or(b.data.copy(ctx, site.Rootfs), b.data.copyLayers(ctx, site.Rootfs), b.project.write(site.Rootfs))
+	}
 	if b.opt.WithData {
 		return b.pause.during(ctx, copyData)
 	}

@@ -51,6 +51,9 @@ case "$1 $2" in
 *ls) [ ! -e $1.json ] || grep '^{' $1.json | sed 's/.*/id/' ;;
 'container inspect') sed "s/RUNS/$([ -e stopped ] && echo false || echo true)/" container.json ;;
 *inspect) cat $1.json ;;
+inspect*) echo 12345 ;;
+diff*) [ ! -e layer$3 ] || cat diff$3 ;;
+export*) tar -C layer$3 -c . ;;
 save*) echo "$*" >>log; cat web.tar ;;
 stop*) echo "$*" >>log; touch stopped; eval "$AT_STOP" ;;
 start*) echo "$*" >>log; rm -f stopped ;;
@@ -76,8 +79,9 @@ func oldHost(t *testing.T, files string) (home string, web v1.Image) {
 // guest is a disk with a project, but without Debian.
 type guest struct {
 	*debian.Rootfs
-	disk string
-	said strings.Builder
+	disk  string
+	said  strings.Builder
+	build *build
 }
 
 func buildGuest(ctx context.Context, t *testing.T, o Options) (*guest, error) {
@@ -93,7 +97,7 @@ func buildGuest(ctx context.Context, t *testing.T, o Options) (*guest, error) {
 	defer from.Close()
 	server := debian.Options{Dir: "image", Progress: image.NewProgress(&g.said), Addon: &debian.Addon{}}
 	b, err := read(ctx, o, from, path, server)
-	if err == nil {
+	if g.build = b; err == nil {
 		err = cmp.Or(b.findImages(ctx, !o.Insecure), b.plan(&server))
 	}
 	if err == nil {

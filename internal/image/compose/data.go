@@ -42,7 +42,7 @@ type item struct {
 	required bool
 	usage    origin.Usage // of a root
 
-	key    string              // of a volume in the project
+	key    string              // of a volume in the project, or of the replica that has it; empty for a path
 	volume *types.VolumeConfig // nil for a path
 
 	written string // the path as the project has it
@@ -73,7 +73,7 @@ var (
 )
 
 func (d *data) addPath(it *item) {
-	it.path = path.Clean("/" + cmp.Or(it.path, d.resolve(it.written)))
+	it.path = path.Clean("/" + d.resolve(it.written))
 	it.name, it.guest = it.path, path.Clean(it.written)
 	rest, inside := below(d.dir, it.path)
 	switch isData := contains("/run/media", it.path) || contains("/run", it.path) && !it.isMount; {
@@ -93,15 +93,16 @@ func (d *data) addPath(it *item) {
 func (d *data) survey(ctx context.Context, output string) (err error) {
 	defer func() {
 		if err != nil && !errors.Is(err, d.err) {
-			err = fmt.Errorf("read the data of %s: %w: be root on %s, or name what to skip with --leave-out", d.Name, err, d.from.Name)
+			err = fmt.Errorf("read the data of %s: %w: be root or a user with sudo on %s, or name what to skip with --leave-out", d.Name, err, d.from.Name)
 		}
 	}()
 	if d.collect(); d.err != nil {
 		return d.err
 	}
-	if err := cmp.Or(d.exclude(ctx, output), d.stat(ctx), d.err); err != nil {
+	if err := cmp.Or(d.exclude(ctx, output), d.stat(ctx), d.checkMounts(ctx), d.err); err != nil {
 		return err
 	}
+	d.settleEnvironment()
 	d.place()
 	for _, it := range d.roots {
 		if it.usage, err = d.from.Measure(ctx, origin.Selection{Paths: []string{it.Real}, Except: d.except}); err != nil {
@@ -110,7 +111,7 @@ func (d *data) survey(ctx context.Context, output string) (err error) {
 		d.usage.Bytes, d.usage.Files = d.usage.Bytes+it.usage.Bytes, d.usage.Files+it.usage.Files
 	}
 	d.warnOfWriters()
-	return nil
+	return d.surveyLayers(ctx)
 }
 
 // exclude applies leaveOut, and keeps the new image from being copied into itself.
@@ -120,9 +121,9 @@ func (d *data) exclude(ctx context.Context, output string) error {
 		d.except = []string{output, filepath.Join(parent, filepath.Base(output))}
 	}
 	for _, name := range d.leaveOut {
-		found, place := false, d.from.Resolve(d.dir, name)
+		found, place := slices.ContainsFunc(d.stack.containers, func(c origin.Container) bool { return containerKey(c) == name }), d.from.Resolve(d.dir, name)
 		for _, it := range d.items {
-			if it.volume != nil && (name == it.key || name == it.volume.Name) || it.volume == nil && contains(place, it.path) {
+			if it.key != "" && name == it.key || it.volume != nil && name == it.volume.Name || it.key == "" && contains(place, it.path) {
 				found, it.fate = true, cmp.Or(it.fate, empty)
 			}
 		}
@@ -136,7 +137,7 @@ func (d *data) exclude(ctx context.Context, output string) error {
 			}
 		}
 		if !found {
-			d.refuse("--leave-out "+name, "the project has no such volume or path: --dry-run lists them")
+			d.refuse("--leave-out "+name, "the project has no such volume, path or container: --dry-run lists them")
 		}
 	}
 	return nil
@@ -168,6 +169,28 @@ func (d *data) stat(ctx context.Context) error {
 	return err
 }
 
+// checkMounts finds a path that was moved, removed or replaced while a container has it mounted. The container still has the old one.
+func (d *data) checkMounts(ctx context.Context) error {
+	for _, c := range running(d.stack.active) {
+		stale, err := d.from.StaleMounts(ctx, c)
+		if err != nil {
+			return err
+		}
+		for _, m := range stale {
+			isLeftOut := slices.ContainsFunc(d.leaveOut, func(name string) bool { return contains(d.from.Resolve(d.dir, name), m.Source) })
+			i := slices.IndexFunc(d.items, func(it *item) bool { return it.written != "" && it.fate != guestsOwn && d.isPath(it.written, m.Source) })
+			switch {
+			case i < 0 || isLeftOut:
+			case d.all && m.RW && (!d.items[i].Exists() || d.items[i].Type.IsDir()):
+				d.refuse(c.String(), "its %s is no longer at %s: put it back, or save it with docker cp and restart the container, or add --leave-out %s", m.Destination, m.Source, origin.Quote(m.Source))
+			default:
+				d.warn(c.String(), "%s has been replaced since it started, and the guest gets the new one", m.Source)
+			}
+		}
+	}
+	return nil
+}
+
 // place gives each path its place in the guest. Items that share files on the old machine also do so there.
 func (d *data) place() {
 	items := d.with(copied)
@@ -183,7 +206,7 @@ func (d *data) place() {
 		} else if ok {
 			continue
 		}
-		if it.volume == nil {
+		if it.key == "" {
 			it.guest = d.usualPlace(it.path)
 			if slices.ContainsFunc(items, func(o *item) bool { return o.path != it.path && contains(o.path, it.path) }) {
 				it.guest = d.usualPlace(it.Real) // a symbolic link leads out of the other item, and has this one's usual place
@@ -198,8 +221,29 @@ func (d *data) place() {
 		if it.fate == empty && (!path.IsAbs(it.written) || contains(d.dir, it.path)) {
 			it.guest = d.usualPlace(it.path)
 		}
+		if it.path == path.Join(d.dir, dotEnv) && d.env.isReplaced() {
+			it.guest = path.Join(guestDir, oldDotEnv)
+		}
 		if path.Clean(it.written) != it.guest && (path.IsAbs(it.written) || path.Join(guestDir, it.written) != it.guest) {
 			it.move(it.guest)
+		}
+	}
+}
+
+// settleEnvironment completes the guest's .env. It gets the project's name too, so that the volumes are still found when the override file
+// is lost, unless containers read it and would get a variable that they didn't have.
+func (d *data) settleEnvironment() {
+	file := path.Join(d.dir, dotEnv)
+	isRead := slices.ContainsFunc(d.with(copied), func(it *item) bool { return contains(it.path, file) })
+	if !isRead || d.env.get("COMPOSE_PROJECT_NAME") != "" {
+		d.env.set("COMPOSE_PROJECT_NAME", d.Name)
+	}
+	if d.env.get("COMPOSE_FILE") != "" {
+		d.env.set("COMPOSE_FILE", mainName+cmp.Or(d.env.get("COMPOSE_PATH_SEPARATOR"), ":")+overrideName)
+	}
+	for _, it := range d.with(copied) {
+		if it.path != file && contains(it.path, file) && d.env.isReplaced() {
+			d.warn(it.where, "the guest's %s has the variables that Compose needs, and %s sees it in its mount: the old file is %s", dotEnv, cmp.Or(it.service, "a container"), oldDotEnv)
 		}
 	}
 }

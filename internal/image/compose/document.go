@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -146,6 +147,24 @@ func element(list any, i int) object {
 	}
 	return object{}
 }
+
+// replacement is a value that takes the place of an earlier document's, instead of being merged with it. A nil value removes the key.
+type replacement struct{ value any }
+
+func (r replacement) MarshalYAML() (any, error) {
+	var n yaml.Node
+	err := n.Encode(r.value)
+	switch {
+	case r.value == nil:
+		n.Tag = "!reset"
+	case n.Kind != yaml.ScalarNode:
+		n.Tag = "!override"
+	}
+	return &n, err
+}
+
+// MarshalJSON is for comparisons.
+func (r replacement) MarshalJSON() ([]byte, error) { return json.Marshal([]any{r.value}) }
 
 // marshal writes a Compose file in which no value is taken for a variable.
 func marshal(o object) (string, error) {

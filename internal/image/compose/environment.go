@@ -20,18 +20,27 @@ import (
 
 // environment has a project's variables: those of .env, and then those of the user's shell.
 type environment struct {
-	text        string // of .env
+	text        string // of .env, or of the files that Compose was given instead
+	original    string // of .env itself
 	file, shell types.Mapping
 	taken       types.Mapping // those of the shell that the project uses
 	usesPWD     bool
 }
+
+const (
+	dotEnv    = ".env"
+	oldDotEnv = ".env.moved" // has the old machine's .env in a guest that needs another
+)
 
 // loginVariables have their own values in a guest's shell, which come before those in .env.
 var loginVariables = []string{"HOME", "LANG", "LOGNAME", "PATH", "SHELL", "TERM", "USER"}
 
 func (e *environment) read(ctx context.Context, from *origin.Machine, dir string, files []string) error {
 	*e = environment{file: types.Mapping{}, shell: from.Env, taken: types.Mapping{}}
-	usual := path.Join(dir, ".env")
+	usual := path.Join(dir, dotEnv)
+	if raw, err := from.ReadFile(ctx, usual); err == nil {
+		e.original = withLineEnd(raw)
+	}
 	if files == nil {
 		files = []string{usual}
 	}
@@ -41,7 +50,7 @@ func (e *environment) read(ctx context.Context, from *origin.Machine, dir string
 			continue
 		}
 		if err == nil {
-			e.text, e.file = e.text+strings.TrimSuffix(string(textfile.Text(raw)), "\n")+"\n", nil
+			e.text, e.file = e.text+withLineEnd(raw), nil
 			e.file, err = dotenv.UnmarshalWithLookup(e.text, e.lookup)
 		}
 		if err != nil {
@@ -50,6 +59,13 @@ func (e *environment) read(ctx context.Context, from *origin.Machine, dir string
 	}
 	return nil
 }
+
+func withLineEnd(raw []byte) string {
+	return strings.TrimSuffix(string(textfile.Text(raw)), "\n") + "\n"
+}
+
+// isReplaced reports whether the project has a .env, and the guest gets another.
+func (e *environment) isReplaced() bool { return e.original != "" && e.original != e.guestText() }
 
 // lookup returns a variable, and notes that the guest needs it.
 func (e *environment) lookup(name string) (value string, ok bool) {

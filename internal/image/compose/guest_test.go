@@ -54,3 +54,36 @@ volumes:
 		}
 	}
 }
+
+// Only the first start reads the Compose file. A later one starts the containers that ran when Docker ended, and no others, until they run.
+// A job among them that ends at once is not repeated while another container fails to start.
+func TestGuestComesBack(t *testing.T) {
+	home, _ := oldHost(t, `
+-- containers/db/config.v2.json --
+{"State":{"Running":true}}
+-- containers/web/config.v2.json --
+{"State":{"Running":true}}
+-- containers/brief/config.v2.json --
+{"State":{"Running":true}}
+-- containers/job/config.v2.json --
+{"State":{"Running":false}}
+-- docker --
+case "$*" in
+ps*running) [ ! -e $OLD/runs ] || cat $OLD/runs ;;
+ps*) for id in brief web job db; do grep -qs $id $OLD/runs || echo $id; done ;;
+compose*) echo $1 $2 >>$OLD/log ;;
+start*) echo "$*" >>$OLD/log; [ $2 = brief ] || { [ $2 != "$FAILS" ] && echo $2 >>$OLD/runs; } ;;
+esac
+`)
+	t.Setenv("OLD", home)
+	_, script, _ := strings.Cut(guestFiles, "/usr/lib/tandem/compose --\n")
+	script, _, _ = strings.Cut(script, "\n-- ")
+	script = strings.NewReplacer(guestDir, home, "/var/lib/tandem", home, "/var/lib/docker", home, externals, "true").Replace(script)
+	for _, step := range [][2]string{{"start", ""}, {"note", ""}, {"start", "db"}, {"start", ""}, {"start", ""}} {
+		t.Setenv("FAILS", step[1])
+		if out, err := exec.Command("sh", "-ec", "sync() { :; }; docker() { sh $OLD/docker \"$@\"; }\n"+script, "sh", step[0]).CombinedOutput(); (err == nil) != (step[1] == "") {
+			t.Fatalf("%q: %v\n%s", step, err, out)
+		}
+	}
+	wantLog(t, "compose up\nstart db\nstart web\nstart brief\nstart db\n")
+}

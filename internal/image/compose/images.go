@@ -69,9 +69,18 @@ func (b *build) findImages(ctx context.Context, offline bool) error {
 			if err = i.openSaved(file); tag != i.name.String() {
 				p.warn(where, "%s has no digests, so its %s is taken for %s", file.file, file.tag, i.shortName())
 			}
+			if err == nil && i.differsFromRunning(ctx, p.from) {
+				p.warn(where, "%s gets the %s of %s, which is not the image that it has now", service, file.tag, file.file)
+			}
 		case i.id != "":
 			err = i.findIn(ctx, p.from, i.id)
+			if tagged, missing := p.from.Image(ctx, i.String()); missing == nil && tagged.ID != i.id {
+				p.row("image "+i.shortName(), "is the one that %s runs, although that tag now names another image on %s", service, p.from.Name)
+			}
 		case (b.stack.rules || s.Build != nil) && i.findIn(ctx, p.from, i.String()) == nil:
+		case p.off[service] && s.GetScale() > 0: // Compose needs the image of a service whose scale is 0
+			p.row("image "+i.shortName(), "is not built in, because %s does not have it", p.from.Name)
+			continue
 		case s.Build != nil && !strings.Contains(s.Image, "/"): // a registry's image of that name would be a stranger's
 			err = errors.New("tandem builds no container images: run docker compose build first, or give the file from docker save with --load")
 		case offline:
@@ -90,7 +99,7 @@ func (b *build) findImages(ctx context.Context, offline bool) error {
 
 // nameImage settles what a service's image is called in the guest. A container keeps its image, also if the name has moved on.
 func (b *build) nameImage(s types.ServiceConfig) (*serviceImage, error) {
-	p, containers := b.project, b.stack.of(s.Name)
+	p, containers := b.project, b.stack.moved[s.Name]
 	written, err := reference.ParseNormalizedNamed(cmp.Or(s.Image, p.Name+"-"+s.Name))
 	if len(containers) == 0 {
 		if err != nil {
@@ -122,6 +131,16 @@ func (i *serviceImage) findIn(ctx context.Context, from *origin.Machine, name st
 	}
 	i.id, i.size, i.source = found.ID, min(max(found.Size, 0), 1<<40), from.Name
 	return i.checkArch(found.Architecture)
+}
+
+// differsFromRunning compares the layers, because the IDs depend on how a Docker stores its images.
+func (i *serviceImage) differsFromRunning(ctx context.Context, from *origin.Machine) bool {
+	if i.id == "" {
+		return false
+	}
+	old, err1 := from.Image(ctx, i.id)
+	config, err2 := i.content.ConfigFile()
+	return cmp.Or(err1, err2) != nil || !slices.EqualFunc(old.RootFS.Layers, config.RootFS.DiffIDs, func(a string, b v1.Hash) bool { return a == b.String() })
 }
 
 func (i *serviceImage) checkArch(arch string) error {

@@ -4,6 +4,7 @@ package compose
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"path"
 	"regexp"
@@ -24,13 +25,12 @@ var (
 
 // collect lists the volumes and the paths that a project names.
 func (d *data) collect() {
-	sources := map[string]string{} // the volumes that the containers really have, by their keys in the project
 	for _, name := range d.ServiceNames() {
-		d.collectService(d.Services[name], sources)
+		d.collectService(d.Services[name])
 	}
 	used := d.WithoutUnnecessaryResources()
 	for _, key := range d.VolumeNames() {
-		old := d.stack.volume(cmp.Or(sources[key], d.Volumes[key].Name))
+		old := d.stack.volume(d.Volumes[key].Name)
 		if _, isUsed := used.Volumes[key]; isUsed || d.all && old.Name != "" {
 			d.collectVolume(key, d.Volumes[key], old)
 		}
@@ -48,43 +48,34 @@ func (d *data) collect() {
 	}
 }
 
-func (d *data) collectService(s types.ServiceConfig, sources map[string]string) {
-	model, mounts := peek(d.model, "services", s.Name), map[string]origin.Mount{}
-	for _, c := range d.stack.of(s.Name) {
+func (d *data) collectService(s types.ServiceConfig) {
+	model := peek(d.model, "services", s.Name)
+	unnamed := map[string]object{} // by target
+	for _, c := range d.stack.moved[s.Name] {
 		for _, m := range c.Mounts {
-			target := path.Clean(m.Destination)
-			if other, ok := mounts[target]; ok && other.Name != m.Name && d.all {
-				d.warn(c.String(), "its volume at %s starts empty, because each container of %s has its own", m.Destination, s.Name)
-				m = origin.Mount{}
+			if m.Type == types.VolumeTypeVolume && !d.stack.inherits(c, m) { // of the image, unless the service names it below
+				unnamed[path.Clean(m.Destination)] = object{"type": m.Type, "target": path.Clean(m.Destination)}
 			}
-			mounts[target] = m
 		}
 	}
 	for i, v := range s.Volumes {
-		where, m := d.at("services", s.Name, "volumes", strconv.Itoa(i)), mounts[path.Clean(v.Target)]
-		if m.Type != "" && m.Type != v.Type && d.all {
-			d.refuse(where, "the container has a %s mount at %s: make the file agree with it", m.Type, v.Target)
-		}
-		switch {
+		delete(unnamed, path.Clean(v.Target))
+		switch mount := element(model["volumes"], i); {
 		case v.Type == types.VolumeTypeBind:
-			d.addPath(&item{where: where, written: v.Source, path: m.Source, service: s.Name, isMount: true, required: v.Bind == nil || !bool(v.Bind.CreateHostPath),
-				move: func(to string) { d.remount(s.Name, element(model["volumes"], i), to) }})
+			d.addPath(&item{where: d.at("services", s.Name, "volumes", strconv.Itoa(i)), written: v.Source, service: s.Name, isMount: true,
+				required: v.Bind == nil || !bool(v.Bind.CreateHostPath), move: func(to string) { d.remount(s.Name, mount, to) }})
 		case v.Type == types.VolumeTypeVolume && v.Source == "":
-			d.collectAnonymous(s, v.Target, element(model["volumes"], i), m)
-		case m.Name != "":
-			sources[v.Source] = m.Name
+			unnamed[path.Clean(v.Target)] = mount
 		}
-		delete(mounts, path.Clean(v.Target))
 	}
-	for _, target := range sorted(mounts) {
-		if m := mounts[target]; m.Type == types.VolumeTypeVolume && !d.inherits(s, m) { // of the image
-			d.collectAnonymous(s, target, object{"type": m.Type, "target": target}, m)
-		} else if m.Type == types.VolumeTypeBind && m.RW && !d.inherits(s, m) {
-			d.warn(d.at("services", s.Name), "%s is not copied: the container mounts it, but the files don't", m.Source)
-		}
+	for _, target := range sorted(unnamed) {
+		d.collectAnonymous(s, target, unnamed[target])
 	}
 	for i, f := range s.EnvFiles {
-		d.addPath(&item{where: d.at("services", s.Name, "env_file"), written: f.Path, move: func(to string) { element(model["env_file"], i)["path"], d.merged = to, true }})
+		d.addPath(&item{where: d.at("services", s.Name, "env_file"), written: f.Path, move: func(to string) {
+			element(model["env_file"], i)["path"] = to
+			reach(d.changes, "services", s.Name)["env_file"] = replacement{model["env_file"]}
+		}})
 	}
 	options, _ := model["security_opt"].([]any)
 	for i, option := range s.SecurityOpt[:min(len(options), len(s.SecurityOpt))] {
@@ -94,17 +85,20 @@ func (d *data) collectService(s types.ServiceConfig, sources map[string]string) 
 	}
 }
 
-// inherits reports whether a service has a mount through volumes_from.
-func (d *data) inherits(s types.ServiceConfig, m origin.Mount) bool {
-	for _, from := range s.VolumesFrom {
-		name, _, _ := strings.Cut(from, ":")
-		for _, c := range d.stack.of(name) {
-			if slices.ContainsFunc(c.Mounts, func(other origin.Mount) bool { return other.Source == m.Source }) {
-				return true
-			}
-		}
+// inherits reports whether a container has a mount through volumes_from.
+func (s *stack) inherits(c origin.Container, m origin.Mount) bool {
+	return slices.ContainsFunc(c.HostConfig.VolumesFrom, func(from string) bool {
+		other := s.container(withoutMode(from))
+		return s.isMoved(other) && mountAt(other, m.Destination).Source == m.Source
+	})
+}
+
+// mountAt returns the mount that a container has at a path, or the zero Mount.
+func mountAt(c origin.Container, target string) (m origin.Mount) {
+	if i := slices.IndexFunc(c.Mounts, func(m origin.Mount) bool { return path.Clean(m.Destination) == path.Clean(target) }); i >= 0 {
+		m = c.Mounts[i]
 	}
-	return false
+	return m
 }
 
 // remount gives a mount another source in the guest. Compose merges mounts by their targets.
@@ -114,10 +108,21 @@ func (d *data) remount(service string, mount object, source string) {
 	mount["source"], changes["volumes"] = source, append(list, mount)
 }
 
-// collectAnonymous gives a volume a name, because a new container would not find it without one.
-func (d *data) collectAnonymous(s types.ServiceConfig, target string, mount object, m origin.Mount) {
-	if !d.all || m.Name == "" {
+// collectAnonymous gives a volume a name, because a new container would not find it without one. Replicas can't have a name each, so
+// their volumes wait for them in the guest.
+func (d *data) collectAnonymous(s types.ServiceConfig, target string, mount object) {
+	list := d.stack.moved[s.Name]
+	if !d.all || len(list) == 0 {
 		d.items = append(d.items, &item{name: "volume of " + s.Name + " at " + target, fate: empty})
+		return
+	}
+	if len(list) > 1 {
+		for _, c := range list {
+			if old := d.stack.volume(mountAt(c, target).Name); anonymousName.MatchString(old.Name) {
+				d.items = append(d.items, &item{name: fmt.Sprintf("volume of %s at %s", c, target), where: c.String(), key: containerKey(c), required: true,
+					path: path.Clean("/" + old.Mountpoint), guest: d.waitingDir(c) + "/" + strings.ReplaceAll(target, "/", "%")})
+			}
+		}
 		return
 	}
 	key := notInName.ReplaceAllString(s.Name+target, "-")
@@ -126,7 +131,7 @@ func (d *data) collectAnonymous(s types.ServiceConfig, target string, mount obje
 	}
 	reach(d.changes, "volumes", key)
 	d.remount(s.Name, mount, key)
-	d.collectVolume(key, types.VolumeConfig{Name: d.Name + "_" + key}, d.stack.volume(m.Name))
+	d.collectVolume(key, types.VolumeConfig{Name: d.Name + "_" + key}, d.stack.volume(mountAt(list[0], target).Name))
 }
 
 func (d *data) collectVolume(key string, v types.VolumeConfig, old origin.Volume) {
@@ -142,7 +147,7 @@ func (d *data) collectVolume(key string, v types.VolumeConfig, old origin.Volume
 	}
 	switch device := v.DriverOpts["device"]; {
 	case isBind(v.DriverOpts) || contains("/dev", device):
-		d.addPath(&item{where: d.at("volumes", key, "driver_opts", "device"), written: device, path: old.Options["device"], isMount: true, required: true,
+		d.addPath(&item{where: d.at("volumes", key, "driver_opts", "device"), written: device, isMount: true, required: true,
 			move: func(to string) { reach(d.changes, "volumes", key, "driver_opts")["device"] = to }})
 		return
 	case device != "" || cmp.Or(v.Driver, "local") != "local":
@@ -166,7 +171,7 @@ func (d *data) addVolumes(store *dockerstore.Store) {
 		switch v := it.volume; {
 		case v == nil || it.needsOptions():
 		case bool(v.External):
-			store.AddVolume(v.Name, nil)
+			store.AddVolume(v.Name, d.stack.volume(v.Name).Labels)
 		case it.fate == copied:
 			store.AddVolume(v.Name, v.Labels.Add("com.docker.compose.project", d.Name).Add("com.docker.compose.volume", it.key))
 		}

@@ -20,6 +20,8 @@ import (
 const labels = `"Labels": {"com.docker.compose.project": "live", "com.docker.compose.project.working_dir": "@/shop",
  "com.docker.compose.project.config_files": "@/shop/prod.yml", "com.docker.compose.service"`
 
+const unnamed = "f00f00f00f00f00f00f00f00f00f00f00f00f00f00f00f00f00f00f00f00f00f"
+
 // runningStack was started with a name, a file, a profile and a variable that only its containers know.
 const runningStack = `
 -- shop/prod.yml --
@@ -30,14 +32,15 @@ volumes: {orders: {}}
 -- container.json --
 [
 {"Id": "1", "Name": "/db", "Image": "sha256:1", "State": {"Running": RUNS}, "Config": {"Image": "web", "Env": ["KEY=$ecret"], ` + labels + `: "db"}},
- "Mounts": [{"Type": "volume", "Name": "live_orders", "Destination": "/orders"}, {"Type": "volume", "Name": "f00", "Destination": "/wal"}]},
+ "Mounts": [{"Type": "volume", "Name": "live_orders", "Destination": "/orders", "RW": true}, {"Type": "volume", "Name": "` + unnamed + `", "Destination": "/wal", "RW": true}]},
 {"Id": "2", "Name": "/web", "Image": "sha256:1", "State": {"Running": RUNS}, "Config": {"Image": "web", ` + labels + `: "web"}},
- "HostConfig": {"PortBindings": {"80/tcp": [{"HostPort": "81"}]}}},
+ "HostConfig": {"PortBindings": {"80/tcp": [{"HostPort": "81"}]}, "RestartPolicy": {"Name": "always"}},
+ "Mounts": [{"Type": "bind", "Source": "@/my 'media'", "Destination": "/media", "RW": true}]},
 {"Id": "3", "Name": "/stranger", "State": {"Running": true}, "Mounts": [{"Type": "bind", "Source": "@/my 'media'", "RW": true}]}]
 -- volume.json --
 [
 {"Name": "live_orders", "Driver": "local", "Mountpoint": "@/v/orders"},
-{"Name": "f00", "Driver": "local", "Mountpoint": "@/v/f00"}]
+{"Name": "` + unnamed + `", "Driver": "local", "Mountpoint": "@/v/f00"}]
 -- image.json --
 [{"Id": "sha256:1", "Architecture": "amd64"}]
 -- v/orders/rows --
@@ -78,7 +81,11 @@ func TestMove(t *testing.T) {
 			}
 		}
 		wantIn(t, g.project(t).Services["web"].Image, "web:latest")
-		wantIn(t, g.said.String(), "stranger keeps running", "publishes port 81", "volume live_orders", "stopped for", "docker start db web")
+		wantIn(t, g.said.String(), "stranger keeps running", "volume live_orders", "stopped for", "start it again there: docker start db web",
+			"boots, run there: docker update --restart=no web", "go back, run there: docker update --restart=always web && docker start db web")
+		if ports := g.project(t).Services["web"].Ports; len(ports) != 1 || ports[0].Published != "81" {
+			t.Errorf("web publishes %v", ports)
+		}
 		ok(t, g.Fs.Close())
 		out, err := exec.Command("debugfs", "-R", "stat /var/lib/docker/volumes/live_db-wal/_data/seeded", g.disk).Output()
 		if err = cmp.Or(err, noXattrs); err != nil {

@@ -32,12 +32,18 @@ type project struct {
 	documents
 	env environment
 
+	input types.ConfigDetails // from which it was parsed
+	how   invocation
+	kept  string          // a further document, with what the containers have and the files don't say
+	off   map[string]bool // the services that the guest does not start
+
 	model   object // the documents merged into one, with the values of the variables
 	merged  bool   // the guest gets the model, because the documents would not work there
 	changes object // for the guest's override file
 	cpus    int    // that the guest needs, if more than one
 	hasSSH  bool   // a container takes port 22
 
+	rows     []string // of the plan, besides the images and the data
 	progress image.Progress
 	err      error // the first refusal
 }
@@ -64,6 +70,17 @@ func (p *project) locate(ctx context.Context, name string) (file string, err err
 	return name, nil
 }
 
+// checkFilesExist explains why a file that the containers name is needed. The user has not given its path.
+func (p *project) checkFilesExist(ctx context.Context, how invocation) error {
+	for _, file := range how.files {
+		file = p.from.Resolve(p.dir, file)
+		if info, err := p.from.Stat(ctx, file); err == nil && !info[0].Exists() {
+			p.refuse(p.from.Name, "the containers of %s were started from %s, which is gone: put that file back, because the guest needs it too", how.name, file)
+		}
+	}
+	return p.err
+}
+
 func (p *project) load(ctx context.Context, file string, how invocation) error {
 	logrus.SetOutput(io.Discard) // compose-go's warnings, of which checkVariables has the one that matters
 	if err := p.env.read(ctx, p.from, p.dir, how.envFiles); err != nil {
@@ -88,7 +105,22 @@ func (p *project) load(ctx context.Context, file string, how invocation) error {
 	if err := p.parse(ctx, details, how); err != nil {
 		return p.documents[0].invalid(err)
 	}
-	p.merged = p.merged || len(p.documents) > 2
+	p.input, p.how = details, how
+	return nil
+}
+
+// override reads the project again, with one more document.
+func (p *project) override(ctx context.Context, document object) (err error) {
+	if len(document) == 0 {
+		return nil
+	}
+	if p.kept, err = marshal(document); err == nil {
+		p.input.ConfigFiles = append(p.input.ConfigFiles, types.ConfigFile{Filename: path.Join(p.dir, "containers"), Content: []byte(p.kept)})
+		err = p.parse(ctx, p.input, p.how)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: the containers differ from the files in a way that Compose refuses (%.600s): run docker compose up there first", p.at(), origin.OneLine(err.Error()))
+	}
 	return nil
 }
 
@@ -154,7 +186,10 @@ func (p *project) mergeRemotely(ctx context.Context, how invocation) ([]byte, er
 	for _, file := range how.envFiles {
 		command = append(command, "--env-file="+file)
 	}
-	text, err := p.from.Output(ctx, command...)
+	text, err := p.from.AsUser().Output(ctx, command...)
+	if err != nil { // only root may be able to read the files
+		text, err = p.from.Output(ctx, command...)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: make docker compose config work in %s", err, p.dir)
 	}
@@ -190,6 +225,13 @@ func (p *project) refuse(where, format string, args ...any) {
 
 func (p *project) warn(where, format string, args ...any) {
 	p.note("warning: %s: %s", where, fmt.Sprintf(format, args...))
+}
+
+// row adds a line to the plan.
+func (p *project) row(what, format string, args ...any) {
+	if row := origin.OneLine(what) + "\t" + origin.OneLine(fmt.Sprintf(format, args...)); !slices.Contains(p.rows, row) {
+		p.rows = append(p.rows, row)
+	}
 }
 
 func (p *project) note(format string, args ...any) {

@@ -35,7 +35,7 @@ func (b *build) rehearse(ctx context.Context, site *debian.Site) error {
 	for name := range p.Services {
 		services[name] = idle
 	}
-	err := site.Rehearse(ctx, func(r *debian.Rootfs) error {
+	output, err := site.Rehearse(ctx, func(r *debian.Rootfs) error {
 		text, err := marshal(object{"services": services})
 		r.File(idleFile, 0o600, text)
 		r.File(debian.RehearsalScript, 0o700, b.rehearsalScript())
@@ -47,7 +47,7 @@ func (b *build) rehearse(ctx context.Context, site *debian.Site) error {
 	if err != nil {
 		return fmt.Errorf("check the project: %w", err)
 	}
-	return nil
+	return b.compare(output)
 }
 
 func (b *build) rehearsalScript() string {
@@ -60,11 +60,19 @@ func (b *build) rehearsalScript() string {
 		add("step", "docker", "volume", "create", "--driver", cmp.Or(it.volume.Driver, "local"), it.volume.Name)
 	}
 	add("step", externals)
+	compares := len(b.stack.moved) > 0
+	if compares {
+		add("step", "docker", "compose", "create", "--pull", "never", "--no-build")
+		add("inspect")
+	}
 	add("step", "docker", "compose", "-f", mainName, "-f", overrideName, "-f", idleFile, "create", "--pull", "never", "--no-build")
 	for _, name := range slices.Concat(b.project.stages()...) {
 		if b.startsAlone(b.project.Services[name]) {
 			add("start", name)
 		}
+	}
+	if compares {
+		add("cat", "/run/inspected")
 	}
 	return script
 }
@@ -73,7 +81,7 @@ func (b *build) rehearsalScript() string {
 func (b *build) startsAlone(s types.ServiceConfig) bool {
 	logsElsewhere := s.Logging != nil && !slices.Contains([]string{"", "json-file", "local", "none"}, s.Logging.Driver)
 	lacksPath := slices.ContainsFunc(b.data.with(empty), func(it *item) bool { return it.service == s.Name && path.IsAbs(it.written) })
-	if logsElsewhere || lacksPath || s.GetScale() == 0 || needsMountPoint(s) {
+	if logsElsewhere || lacksPath || s.GetScale() == 0 || b.project.off[s.Name] || needsMountPoint(s) {
 		return false
 	}
 	for name, other := range b.project.Services {

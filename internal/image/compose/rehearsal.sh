@@ -8,6 +8,12 @@ step() {
 start() {
 	step docker start $(docker ps --all --format "{{.Names}}" --filter "label=com.docker.compose.service=$1")
 }
+inspect() {
+	for kind in container network volume; do
+		docker $kind ls --quiet $([ $kind != container ] || echo --all) | xargs -r docker $kind inspect | tr -d '\n'
+		echo
+	done >/run/inspected
+}
 {
 	mount --make-rshared /
 	mount -t cgroup2 cgroup /sys/fs/cgroup

@@ -17,7 +17,10 @@ import (
 
 // stack is what Docker has made of a project on the machine that it comes from. It is empty without a Docker.
 type stack struct {
-	all, containers []origin.Container // of the machine, and of the project's services
+	all, containers []origin.Container            // of the machine, and of the project's services
+	moved           map[string][]origin.Container // by service: those that run, or else the one that ran last
+	active          []origin.Container            // that run, or ran until the whole stack was stopped
+	jobs            []job                         // of the machine, which touch the stack
 	volumes         []origin.Volume
 	networks        []origin.Network
 	rules           bool // the containers decide where they differ from the files
@@ -59,7 +62,8 @@ func (s *stack) startedFrom(p *project, file string) (how invocation, err error)
 		dir := c.Label("project.working_dir")
 		return !s.rules || isOneOff(c) || dir != p.dir && dir != p.realDir || !slices.ContainsFunc(list(c, "project.config_files"), isFile)
 	})
-	if len(running(own)) > 0 {
+	isStopped := len(running(own)) == 0
+	if !isStopped {
 		own = running(own)
 	}
 	for i, c := range own {
@@ -69,7 +73,7 @@ func (s *stack) startedFrom(p *project, file string) (how invocation, err error)
 		if c.Label("project") != how.name {
 			return how, fmt.Errorf("both %q and %q were started in %s: give the file of one, or let only that one run", how.name, c.Label("project"), p.dir)
 		}
-		if c.State.Running || c.HostConfig.RestartPolicy.Name == types.RestartPolicyAlways || c.HostConfig.RestartPolicy.Name == types.RestartPolicyUnlessStopped {
+		if c.State.Running || isServer(c) || isStopped && hasRun(c) {
 			how.services = append(how.services, c.Label("service"))
 		}
 	}
@@ -77,6 +81,13 @@ func (s *stack) startedFrom(p *project, file string) (how invocation, err error)
 }
 
 func isOneOff(c origin.Container) bool { return c.Label("oneoff") == "True" }
+
+func hasRun(c origin.Container) bool { return c.State.Running || !c.State.StartedAt.IsZero() }
+
+// isServer reports whether a container is meant to run for ever.
+func isServer(c origin.Container) bool {
+	return c.HostConfig.RestartPolicy.Name == types.RestartPolicyAlways || c.HostConfig.RestartPolicy.Name == types.RestartPolicyUnlessStopped
+}
 
 func running(list []origin.Container) []origin.Container {
 	return slices.DeleteFunc(slices.Clone(list), func(c origin.Container) bool { return !c.State.Running })
@@ -87,9 +98,27 @@ func (p *project) owns(c origin.Container) bool {
 	return c.Label("project") == p.Name && !isOneOff(c) && p.Services[c.Label("service")].Name != ""
 }
 
-// of returns the containers of a service.
-func (s *stack) of(service string) []origin.Container {
-	return slices.DeleteFunc(slices.Clone(s.containers), func(c origin.Container) bool { return c.Label("service") != service })
+// isMoved reports whether the guest gets a container's settings and data.
+func (s *stack) isMoved(c origin.Container) bool { return has(s.moved[c.Label("service")], c) }
+
+func has(list []origin.Container, c origin.Container) bool {
+	return slices.ContainsFunc(list, func(other origin.Container) bool { return other.ID == c.ID })
+}
+
+// container finds a container by its name or ID, or returns the zero Container.
+func (s *stack) container(name string) (c origin.Container) {
+	if i := slices.IndexFunc(s.all, func(c origin.Container) bool { return c.ID == name || c.String() == name }); i >= 0 {
+		c = s.all[i]
+	}
+	return c
+}
+
+// network finds a network by its name or ID, or returns the zero Network.
+func (s *stack) network(name string) (n origin.Network) {
+	if i := slices.IndexFunc(s.networks, func(n origin.Network) bool { return n.Name == name || n.ID == name }); i >= 0 {
+		n = s.networks[i]
+	}
+	return n
 }
 
 // volume returns the volume with a name, or the zero Volume.
@@ -98,48 +127,4 @@ func (s *stack) volume(name string) (v origin.Volume) {
 		v = s.volumes[i]
 	}
 	return v
-}
-
-// follow gives a project what its containers have, and its files don't say: the shell that started them is gone.
-func (s *stack) follow(p *project) {
-	if !s.rules {
-		return
-	}
-	for _, c := range s.all {
-		if p.owns(c) {
-			s.containers = append(s.containers, c)
-		} else if c.Label("project") == p.Name && c.State.Running {
-			p.warn(p.at(), "the container %s is no service of the project, so it is neither stopped nor moved", c)
-		}
-	}
-	for _, name := range p.ServiceNames() {
-		if list := s.of(name); len(list) > 0 {
-			p.followService(p.Services[name], list)
-		}
-	}
-}
-
-func (p *project) followService(s types.ServiceConfig, list []origin.Container) {
-	c, env := list[0], types.NewMapping(list[0].Config.Env)
-	for _, name := range sorted(s.Environment) {
-		if value, ok := env[name]; ok && (s.Environment[name] == nil || *s.Environment[name] != value) {
-			p.warn(p.at("services", s.Name, "environment"), "%s keeps the value that it has in %s, which is not that of the files", name, c)
-			reach(p.changes, "services", s.Name, "environment")[name] = value
-		}
-	}
-	for _, target := range sorted(c.HostConfig.PortBindings) {
-		for _, b := range c.HostConfig.PortBindings[target] {
-			if !slices.ContainsFunc(s.Ports, func(port types.ServicePortConfig) bool { return port.Published == b.HostPort }) {
-				p.warn(p.at("services", s.Name, "ports"), "%s publishes port %s, which the guest will not, because the files don't", c, b.HostPort)
-			}
-		}
-	}
-	if len(list) != s.GetScale() {
-		reach(p.changes, "services", s.Name)["scale"] = len(list)
-		reach(p.changes, "services", s.Name, "deploy")["replicas"] = len(list)
-	}
-	// RabbitMQ, for one, keeps its data under its host name, which would be another in a new container.
-	if s.Hostname+s.NetworkMode+s.Uts == "" && len(list) == 1 && slices.ContainsFunc(c.Mounts, func(m origin.Mount) bool { return m.RW }) {
-		reach(p.changes, "services", s.Name)["hostname"] = c.Config.Hostname
-	}
 }

@@ -58,10 +58,11 @@ type RehearsalError string
 func (e RehearsalError) Error() string { return string(e) }
 
 // Rehearse runs a script in a temporary VM without a network, on a copy of the disk as it is now. prepare writes the script to that copy.
-func (s *Site) Rehearse(ctx context.Context, prepare func(*Rootfs) error) error {
+// The result is what the script has printed.
+func (s *Site) Rehearse(ctx context.Context, prepare func(*Rootfs) error) ([]byte, error) {
 	scratch, err := os.CreateTemp(s.Temp, "rehearsal")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer scratch.Close()
 	defer os.Remove(scratch.Name())
@@ -72,32 +73,32 @@ func (s *Site) Rehearse(ctx context.Context, prepare func(*Rootfs) error) error 
 	busybox, err := r.close(r.Err)
 	var initrd bytes.Buffer
 	if err = cmp.Or(err, WriteInitrd(&initrd, busybox, s.boot.Modules)); err != nil {
-		return err
+		return nil, err
 	}
 	console := &scriptLog{opt: s.opt, task: image.Quiet{}}
 	_, err = s.opt.Machine(ctx, Job{Arch: s.opt.Arch, Kernel: s.boot.Kernel, Initrd: initrd.Bytes(), Disk: disk, Size: s.opt.Size, Date: s.Time, Console: console,
 		CPUs: s.opt.Addon.Hardware.CPUs, Append: "root=/dev/vda rw console=ttyS0 quiet " + image.NoCipherTests + " init=/.rehearsal/init"})
 	if err != nil {
-		return cmp.Or(ctx.Err(), fmt.Errorf("%w, after %q", err, strings.Join(console.last, " / ")))
+		return nil, cmp.Or(ctx.Err(), fmt.Errorf("%w, after %q", err, strings.Join(console.last, " / ")))
 	}
 	return rehearsalOutcome(disk, s.opt.Size)
 }
 
-func rehearsalOutcome(disk io.ReaderAt, size int64) error {
+func rehearsalOutcome(disk io.ReaderAt, size int64) ([]byte, error) {
 	fs, err := ext4.OpenReader(disk, size)
 	if err == nil {
 		fs, err = fs.Replayed()
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	status, err := fs.ReadFile("/.rehearsal/status", 16)
 	if err != nil {
-		return errors.New("the guest stopped before it had finished")
+		return nil, errors.New("the guest stopped before it had finished")
 	}
-	if string(status) == "0\n" {
-		return nil
+	output, err := fs.ReadFile("/.rehearsal/output", 64<<20)
+	if err == nil && string(status) != "0\n" {
+		return nil, RehearsalError(output)
 	}
-	output, err := fs.ReadFile("/.rehearsal/output", 1<<20)
-	return cmp.Or[error](err, RehearsalError(output))
+	return output, err
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 
+	"tandem/internal/base/sparse"
 	"tandem/internal/image"
 	"tandem/internal/image/qcow2"
 )
@@ -22,8 +23,8 @@ func checkDiskSize(size int64) error {
 // skipHole returns the first offset from off on at which a disk may have data, or its size. Without it, a
 // large empty disk would take hours to copy.
 func skipHole(d disk, off int64) (int64, error) {
-	if sparse, ok := d.(interface{ NextData(int64) (int64, error) }); ok {
-		return sparse.NextData(off)
+	if holes, ok := d.(interface{ NextData(int64) (int64, error) }); ok {
+		return holes.NextData(off)
 	}
 	return off, nil
 }
@@ -43,7 +44,7 @@ func openRaw(f *os.File) (storedDisk, error) {
 }
 
 func (d rawDisk) NextData(off int64) (int64, error) {
-	return min(int64(image.NextData(d.file, uint64(off), uint64(d.Size()))), d.Size()), nil
+	return int64(sparse.Start(d.file, uint64(off), uint64(d.Size()))), nil
 }
 
 // blankDisk is a disk of this many zeros.

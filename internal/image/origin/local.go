@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/base/sparse"
 	"tandem/internal/image/ext4"
 	"tandem/internal/image/internal/fileio"
 )
@@ -82,23 +83,19 @@ func (localFiles) Measure(ctx context.Context, s Selection) (u Usage, err error)
 		if err != nil {
 			return err
 		}
-		u.Bytes += st.Size() - holes(f, st)
+		u.Bytes += dataBytes(f, st)
 		return f.Close()
 	})
 	return u, err
 }
 
-// holes returns the bytes of a file's holes.
-func holes(f *os.File, st fs.FileInfo) (sum int64) {
-	for data := int64(0); data < st.Size() && fileio.DiskUse(st) < st.Size(); {
-		hole, err := f.Seek(data, unix.SEEK_HOLE)
-		if err != nil {
-			break
-		}
-		if data, err = f.Seek(hole, unix.SEEK_DATA); err != nil {
-			data = st.Size()
-		}
-		sum += max(0, data-hole)
+// dataBytes returns the size of a file without its holes.
+func dataBytes(f *os.File, st fs.FileInfo) (sum int64) {
+	if fileio.DiskUse(st) >= st.Size() {
+		return st.Size()
+	}
+	for start, end := range sparse.Ranges(f, uint64(st.Size())) {
+		sum += int64(end - start)
 	}
 	return sum
 }
@@ -123,7 +120,7 @@ func (localFiles) Walk(ctx context.Context, s Selection, fn func(*tar.Header, io
 		}
 		defer f.Close()
 		defer context.AfterFunc(ctx, func() { f.Close() })()
-		if holes(f, st) > 0 {
+		if dataBytes(f, st) < st.Size() {
 			h.Typeflag = tar.TypeGNUSparse
 		}
 		err = fn(h, io.NewSectionReader(f, 0, h.Size))

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package origin reads from the machine that a Compose project comes from, which is this host or one that ssh reaches: its files, and
-// what its Docker knows. It changes nothing there, except that it stops and starts containers.
+// Package origin reads from the machine that a Compose project comes from, which is this host or one that ssh reaches: its files, its
+// jobs, and what its Docker knows. It changes nothing there, except that it stops and starts containers.
 package origin
 
 import (
@@ -26,6 +26,7 @@ import (
 const (
 	maxOutput = 64 << 20 // bytes that a command may print, unless they are streamed
 	maxText   = 1 << 20  // bytes for ReadFile
+	maxPath   = 4096
 )
 
 // Machine is where a project comes from.
@@ -36,6 +37,8 @@ type Machine struct {
 
 	login   []string // the arguments of ssh; nil for this host
 	sockets string   // the directory of ssh's shared connection
+	isUser  bool     // the ssh user is not root, and has the command sudo
+	sudo    sudo
 }
 
 // Files are the files of a Machine. All paths are absolute.
@@ -156,13 +159,14 @@ func (m *Machine) Output(ctx context.Context, command ...string) (out []byte, er
 
 // Stream runs a command, whose output read must read to its end.
 func (m *Machine) Stream(ctx context.Context, command []string, read func(io.Reader) error) error {
+	command, input := m.sudo.wrap(command)
 	if m.IsRemote() { // one connection serves all commands, so a password is asked for once
 		ssh := []string{"ssh", "-T", "-S", m.sockets + "/ssh", "-o", "ControlMaster=auto", "-o", "ControlPersist=1h", "-o", "ServerAliveInterval=30"}
 		command = append(append(ssh, m.login...), Quote(command...))
 	}
 	var said lastWords
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Stderr, cmd.WaitDelay = &said, time.Second
+	cmd.Stdin, cmd.Stderr, cmd.WaitDelay = input, &said, time.Second
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -212,7 +216,11 @@ func OneLine(text string) string {
 func Quote(words ...string) string {
 	var list []string
 	for _, w := range words {
-		if w == "" || strings.Trim(w, "abcdefghijklmnopqrstuvwxyz0123456789_-./") != "" {
+		plain := "abcdefghijklmnopqrstuvwxyz0123456789_-./"
+		if strings.HasPrefix(w, "--") {
+			plain += "=:"
+		}
+		if w == "" || strings.Trim(w, plain) != "" {
 			w = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
 		}
 		list = append(list, w)

@@ -121,7 +121,16 @@ func (m remoteFiles) Walk(ctx context.Context, s Selection, fn func(*tar.Header,
 	if len(s.Paths) == 0 {
 		return nil
 	}
-	err := m.Stream(ctx, s.tar("--file=-"), func(r io.Reader) error {
+	err := m.streamArchive(ctx, s.tar("--file=-"), fn)
+	if e, ok := errors.AsType[*commandError](err); ok && e.code == 1 { // tar(1), "Return value"
+		return fmt.Errorf("%w %w", ErrChanged, err)
+	}
+	return err
+}
+
+// streamArchive calls fn for each entry of the tar archive that a command prints.
+func (m *Machine) streamArchive(ctx context.Context, command []string, fn func(*tar.Header, io.Reader) error) error {
+	return m.Stream(ctx, command, func(r io.Reader) error {
 		for t := tar.NewReader(bufio.NewReaderSize(r, 1<<20)); ; {
 			h, err := t.Next()
 			if err == io.EOF {
@@ -137,8 +146,4 @@ func (m remoteFiles) Walk(ctx context.Context, s Selection, fn func(*tar.Header,
 			}
 		}
 	})
-	if e, ok := errors.AsType[*commandError](err); ok && e.code == 1 { // tar(1), "Return value"
-		return fmt.Errorf("%w %w", ErrChanged, err)
-	}
-	return err
 }

@@ -25,6 +25,8 @@ type MMU interface {
 	Unmap(at, n uintptr) bool
 	// Pieces is how many runs of pages there may be, and gaps between them.
 	Pieces() int
+	// Price is how many nanoseconds a call of Map takes on this host. It may change at any time.
+	Price() int64
 }
 
 // LowSize is that of MMU.Low.

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"tandem/internal/base/sparse"
 )
 
 // Frozen is what a disk held at one moment, while it is written to: a block that is about
@@ -161,7 +163,7 @@ func (z *Frozen) NextData(off uint64) (start, end uint64, err error) {
 		return 0, 0, err
 	}
 	start, end = min(start, z.size), min(end, z.size)
-	if savedStart, savedEnd := NextData(z.old, off, z.size); savedStart < start {
+	if savedStart, savedEnd := sparse.Next(z.old, off, z.size); savedStart < start {
 		return savedStart, savedEnd, nil
 	}
 	return start, end, nil

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/base/sparse"
 	"tandem/internal/core/world/checksum"
 )
 
@@ -20,7 +21,7 @@ func (f *File) inspect(off, n uint64) (encoded []byte, next uint64, err error) {
 	if err := f.check(off, n, false); err != nil {
 		return nil, 0, err
 	}
-	data, _ := NextData(f.f, off, f.Size())
+	data, _ := sparse.Next(f.f, off, f.Size())
 	if next = min(data, f.sums.next(off, f.Size())); next >= off+n {
 		return nil, next, nil
 	}

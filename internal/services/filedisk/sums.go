@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/base/sparse"
 	"tandem/internal/core/world/changes"
 	"tandem/internal/core/world/checksum"
 )
@@ -157,7 +158,7 @@ func (s *sums) next(off, size uint64) uint64 {
 	if s.unused() {
 		return size
 	}
-	start, _ := NextData(s.file, uint64(sumsPlace(off)), uint64(sumsPlace(size)))
+	start, _ := sparse.Next(s.file, uint64(sumsPlace(off)), uint64(sumsPlace(size)))
 	return (start - sumsOffset) / checksum.Size * checksum.Sector
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/base/sparse"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/changes"
 	"tandem/internal/machine/event"
@@ -128,21 +129,8 @@ func (t Tracked) Survey(paired bool) world.Pending[changes.Bitmap] {
 func (t Tracked) allocated() changes.Bitmap {
 	size := t.Size()
 	blocks := changes.NewBitmap(size)
-	for at := uint64(0); at < size; {
-		data, err := t.file.f.Seek(int64(at), unix.SEEK_DATA)
-		if errors.Is(err, unix.ENXIO) {
-			break
-		}
-		var hole int64
-		if err == nil {
-			hole, err = t.file.f.Seek(data, unix.SEEK_HOLE)
-		}
-		if err != nil {
-			blocks.SetRange(at, size-at)
-			break
-		}
-		blocks.SetRange(uint64(data), uint64(hole-data))
-		at = uint64(max(hole, data+1))
+	for start, end := range sparse.Ranges(t.file.f, size) {
+		blocks.SetRange(start, end-start)
 	}
 	return blocks
 }

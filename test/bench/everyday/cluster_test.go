@@ -5,14 +5,13 @@
 package everyday
 
 import (
+	"net"
 	"os"
 	"path/filepath"
-	"syscall"
 	"testing"
 	"time"
 
 	"tandem/internal/base/tier"
-	"tandem/test/bench/servers"
 	"tandem/test/lab"
 )
 
@@ -31,7 +30,6 @@ func TestMeasureCluster(t *testing.T) {
 			l := lab.NewTwoServers(t, lab.LANNetwork)
 			s := site{l, l.InWorld(overSSH(lab.LANGuest, c.key())...).Args, all.column(c.name)}
 			s.measureBoots(c.server.Dir)
-			l.Must(measureGroup(t.Context(), s.guest, short, s.note))
 			s.measureServers()
 		})
 	}
@@ -40,10 +38,7 @@ func TestMeasureCluster(t *testing.T) {
 	}
 }
 
-const (
-	vmName    = "db"
-	protected = "protected"
-)
+const vmName = "db"
 
 // site is a cluster with one VM.
 type site struct {
@@ -63,10 +58,34 @@ func (s site) measureBoots(image string) {
 	for range tier.Rounds(3) {
 		_, _ = s.guest.run(s.T.Context(), "touch /run/old-boot; reboot") // the connection may end before its answer
 		began = time.Now()
+		s.note.time("reboot, while nginx is away", s.awaitNginx())
 		s.awaitUnits()
 		s.note.time("reboot, until all units run", time.Since(began))
 		s.Protected(vmName)
 	}
+}
+
+// awaitNginx waits until nginx has stopped and accepts connections again, and returns the time in between.
+func (s site) awaitNginx() time.Duration {
+	const interval = 50 * time.Millisecond
+	accepts := func() bool {
+		return s.Inside(lab.World, func() error {
+			conn, err := (&net.Dialer{Timeout: 2 * interval}).DialContext(s.T.Context(), "tcp", net.JoinHostPort(lab.LANGuest, "80"))
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		}) == nil
+	}
+	s.UntilEvery("nginx has stopped", patience, interval, func() bool {
+		if accepts() {
+			return false
+		}
+		return !accepts() // a busy guest may have missed one
+	})
+	began := time.Now()
+	s.UntilEvery("nginx is back", patience, interval, accepts)
+	return time.Since(began)
 }
 
 func (s site) awaitUnits() {
@@ -78,104 +97,4 @@ func (s site) awaitUnits() {
 	if state != "running\n" {
 		s.Fatalf("systemd's state is %q", state)
 	}
-}
-
-func (s site) measureServers() {
-	_, err := s.guest.run(s.T.Context(), `set -e; redis-cli config set bind 0.0.0.0 protected-mode no; cp /var/www/html/index{.*,}.html
-		echo 'keepalive_requests 1000000000;' >/etc/nginx/conf.d/bench.conf; systemctl restart nginx`)
-	s.Must(err)
-	s.measureLoad("redis-set", protected)
-	s.measureLoad("nginx", protected)
-	for i, pid := range s.copies() {
-		guest, beside, err := lab.PSS(pid)
-		s.Must(err)
-		s.note("the guest's memory in the "+roles[i]+", in MiB", float64(guest)/1024)
-		s.note("other memory of the "+roles[i]+", in MiB", float64(beside)/1024)
-	}
-	for range 2 {
-		to := s.Protected(vmName).Backup.Node
-		s.Ask("a", "migrate", vmName, "--to", to)
-		s.Until("the witness has seen the move", time.Minute, func() bool { return s.Protected(vmName).Primary.Node == to })
-	}
-	s.measureLoad("nginx", "after two moves")
-	s.Ask("a", "ft", "disable", vmName)
-	s.Until("the backup has ended", time.Minute, func() bool { return len(s.copies()) == 1 })
-	s.measureLoad("nginx", "unprotected")
-	s.measureLoad("redis-set", "unprotected")
-}
-
-var roles = []string{lab.AsPrimary, lab.AsBackup}
-
-// copies returns the processes of the VM, in the order of roles.
-func (s site) copies() []int {
-	v := s.VM(lab.Witness, vmName)
-	if v.Primary == nil {
-		s.Fatalf("the VM has no primary")
-	}
-	pids := []int{s.PID(v.Primary.Node, vmName)}
-	if v.Backup != nil {
-		pids = append(pids, s.PID(v.Backup.Node, vmName))
-	}
-	return pids
-}
-
-// warmRequests is a count, because the engine settles after a number of steps, however long those take.
-const warmRequests = 150_000
-
-// measureLoad warms a server up, and then notes its rate and each copy's CPU time three times.
-// A protected VM is also measured as a bare pair, in turns.
-func (s site) measureLoad(row, state string) {
-	name := row + ", " + state
-	pids, epoch := s.copies(), s.VM(lab.Witness, vmName).Epoch
-	for served := 0; served < warmRequests; {
-		served += s.request(row, time.Second)
-	}
-	for range 3 {
-		s.measureRun(row, name, pids)
-		if state == protected {
-			s.withoutDaemons(func() { s.measureRun(row, row+", as a bare pair", pids) })
-		}
-	}
-	if s.VM(lab.Witness, vmName).Epoch != epoch {
-		s.T.Errorf("%s: a copy was given up, so these figures do not count: try again on a quiet host", name)
-	}
-}
-
-func (s site) measureRun(row, name string, pids []int) {
-	var before []time.Duration
-	for _, pid := range pids {
-		before = append(before, lab.CPUTime(pid))
-	}
-	began := time.Now()
-	requests := float64(s.request(row, tier.Duration(10*time.Second)))
-	s.note(name+", in requests a second", requests/time.Since(began).Seconds())
-	for i, pid := range pids {
-		s.note(name+", the "+roles[i]+"'s CPU, in µs a request", float64((lab.CPUTime(pid)-before[i]).Microseconds())/requests)
-	}
-}
-
-// withoutDaemons stops all daemons, and so etcd, for a while. That leaves the same two copies on the same bridges and disks.
-func (s site) withoutDaemons(measure func()) {
-	var pids []int
-	for _, host := range s.Members {
-		pids = append(pids, s.Daemon(host))
-	}
-	signal := func(sig syscall.Signal) {
-		for _, pid := range pids {
-			s.Must(syscall.Kill(pid, sig))
-		}
-	}
-	signal(syscall.SIGSTOP)
-	measure()
-	signal(syscall.SIGCONT)
-	time.Sleep(3 * time.Second) // for an election and new leases
-	s.Protected(vmName)
-}
-
-func (s site) request(row string, length time.Duration) (requests int) {
-	s.Must(s.Inside(lab.World, func() (err error) {
-		requests, err = servers.Request(s.T.Context(), row, lab.LANGuest, length)
-		return err
-	}))
-	return requests
 }

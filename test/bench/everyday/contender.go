@@ -71,7 +71,7 @@ func (c *contender) measure(ctx context.Context, note recorder) error {
 	}
 	return c.withVM(ctx, c.server, func(v *vm) error {
 		err := v.awaitBoot(ctx, "first boot", note)
-		for _, group := range []string{short, login, kernel, reboot} {
+		for _, group := range []string{short, login, apt, kernel, reboot} {
 			if err == nil && c.has(group) {
 				err = measureIn(ctx, v, group, note)
 			}

@@ -15,12 +15,13 @@ import (
 const (
 	short      = "short"
 	login      = "login"
+	apt        = "apt"
 	kernel     = "kernel"
 	reboot     = "reboot"
 	containers = "containers"
 )
 
-var groups = []string{short, login, kernel, reboot, containers}
+var groups = []string{short, login, apt, kernel, reboot, containers}
 
 // row is a command of the guest's shell.
 type row struct {
@@ -46,6 +47,7 @@ var rows = map[string][]row{
 		{"", "redis-cli --version", 10},
 		{"", "python3 -c pass", 10},
 	},
+	apt:    {{"", "apt-get -s remove nginx-light", 10}},
 	kernel: {{"set up a kernel's package", `dpkg-reconfigure "linux-image-$(uname -r)"`, 1}},
 	containers: {
 		{"docker load", "docker load -i /var/tmp/bench.tar", 1},

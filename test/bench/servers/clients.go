@@ -13,6 +13,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 const defaultConnections = 20
@@ -118,16 +120,33 @@ func readPage(in *bufio.Reader) error {
 	return err
 }
 
+// postgresClient sends what pgbench --select-only sends, for the accounts of scale 1.
+var postgresClient = &client{"5432", func(conn net.Conn, number int) (func() error, error) {
+	const accounts = 100_000
+	cfg, err := pgconn.ParseConfig("host=127.0.0.1 user=postgres sslmode=disable")
+	if err != nil {
+		return nil, err
+	}
+	cfg.DialFunc = func(context.Context, string, string) (net.Conn, error) { return conn, nil }
+	c, err := pgconn.ConnectConfig(context.Background(), cfg) // it ends with conn
+	account := number
+	return func() error {
+		account = (account + 7919) % accounts
+		_, err := c.Exec(context.Background(), fmt.Sprintf("SELECT abalance FROM pgbench_accounts WHERE aid = %d", account+1)).ReadAll()
+		return err
+	}, err
+}}
+
+// plainClients are those that Request has.
+var plainClients = map[string]*client{"redis-set": redisSetClient, "nginx": nginxClient, "pg-select": postgresClient}
+
 // Request runs the built-in client of a row against any host, with as many connections as this set has by default.
 // It connects on the calling thread, and returns how many requests were answered.
 func Request(ctx context.Context, row, host string, length time.Duration) (int, error) {
-	for _, s := range servers {
-		for _, l := range s.loads {
-			if l.name == row && l.builtIn != nil {
-				r, err := l.builtIn.run(ctx, target{host: host, connections: defaultConnections}, length)
-				return r.requests, err
-			}
-		}
+	c := plainClients[row]
+	if c == nil {
+		return 0, fmt.Errorf("the row %s has no built-in client", row)
 	}
-	return 0, fmt.Errorf("the row %s has no built-in client", row)
+	r, err := c.run(ctx, target{host: host, connections: defaultConnections}, length)
+	return r.requests, err
 }

@@ -36,12 +36,9 @@ func newReadersCluster(t *testing.T) *readersCluster {
 	c.Run("mkdir", "-p", c.Path("mnt", "nas", "tandem"), c.Path("a", "lib", "tandem", "images"))
 	c.Run("mv", lab.Guest(t), c.Path("a", "lib", "tandem", "images", "db"))
 	c.IP("-n", c.NS(lab.World), "addr", "add", "10.0.0.254/24", "dev", "br0")
-	serveDHCP(c.Lab)
 	for i, host := range c.Members {
 		c.Run("mkdir", "-p", c.Path(host, "lib"), c.Path(host, "home"))
-		for _, change := range []string{"addr flush dev eth0", "link add br0 up type bridge", "link set eth0 master br0", fmt.Sprintf("addr add 10.0.0.%d/24 dev br0", i+1)} {
-			c.IP(append([]string{"-n", c.NS(host)}, strings.Fields(change)...)...)
-		}
+		c.Batch(host, "addr flush dev eth0", fmt.Sprintf("addr add 10.0.0.%d/24 dev eth0", i+1))
 		c.boot(host)
 	}
 	token := ""

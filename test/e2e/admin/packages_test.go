@@ -34,7 +34,6 @@ func TestPackages(t *testing.T) {
 	}
 	m := newMachines(t, os.Getenv("TANDEM_DEBIAN"), "a", "b", "c")
 	m.serveMirror()
-	serveDHCP(m.Lab)
 	for _, h := range []string{"a", "b", "c"} {
 		m.give(h, debs[0])
 	}
@@ -47,8 +46,8 @@ func TestPackages(t *testing.T) {
 	}
 	then("the tutorial is done")
 	for _, h := range []string{"a", "b"} {
-		if out := m.must(h, "tandem doctor --offline"); !bridgeIsFine.MatchString(out) {
-			t.Errorf("doctor finds fault with the bridge on %s", h)
+		if out := m.must(h, "tandem doctor --offline"); !strings.Contains(out, guestAddress+" is on the LAN of eth0") {
+			t.Errorf("doctor finds fault with the routed card on %s", h)
 		}
 	}
 

@@ -5,7 +5,6 @@
 package admin
 
 import (
-	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -20,15 +19,14 @@ import (
 // step is what the tutorial has the reader type or paste on one host.
 type step struct{ host, line string }
 
-// tutorialStep matches a command after a prompt such as "a,b# ", or a script that begins with "# on a,b".
-var tutorialStep = regexp.MustCompile("(?m)^(?:    )?([abc,]+)# (.*)$|^```sh\n# on ([abc,]+).*\n([^`]*)```")
+// tutorialStep matches a command after a prompt such as "a,b# ".
+var tutorialStep = regexp.MustCompile("(?m)^(?:    )?([abc,]+)# (.*)$")
 
 func tutorial(t *testing.T) (list []step) {
 	t.Helper()
 	for _, m := range tutorialStep.FindAllStringSubmatch(document(t, "tutorial.md"), -1) {
-		for host := range strings.SplitSeq(m[1]+m[3], ",") {
-			script := strings.ReplaceAll(m[4], "10.0.0.1/24", fmt.Sprintf("10.0.0.%d/24", 1+host[0]-'a'))
-			list = append(list, step{host, m[2] + script})
+		for host := range strings.SplitSeq(m[1], ",") {
+			list = append(list, step{host, m[2]})
 		}
 	}
 	return list
@@ -43,11 +41,11 @@ func document(t *testing.T, name string) string {
 	return string(b)
 }
 
-// The tutorial reaches a protected VM in ten steps, counting each machine separately.
+// The tutorial reaches a protected VM in eight steps, counting each machine separately.
 func TestTutorialIsShort(t *testing.T) {
 	steps := tutorial(t)
 	n := 1 + slices.IndexFunc(steps, func(s step) bool { return strings.HasPrefix(s.line, "tandem create") })
-	if n == 0 || n > 10 {
+	if n == 0 || n > 8 {
 		t.Errorf("tandem create is step %d of %q", n, steps)
 	}
 }

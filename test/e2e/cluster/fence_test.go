@@ -14,7 +14,6 @@ import (
 
 	"tandem/internal/base/atomicfile"
 	"tandem/internal/base/tier"
-	"tandem/internal/cluster/node/ties"
 	"tandem/test/lab"
 )
 
@@ -36,8 +35,15 @@ user 2 true "fence" "s3cret" admin 10 md5
 	bmcChassis  = `case $1 in get) echo "power:$(cat power)" ;; set) echo >"order-$3" ;; esac`
 )
 
+// fencedPair is two servers with a BMC each.
+type fencedPair struct {
+	*twoVMs
+	delay time.Duration        // after which a BMC carries out the order to switch off
+	due   map[string]time.Time // of such orders, by server
+}
+
 // addBMCs gives each server a simulated BMC on a network of its own.
-func (c *twoVMs) addBMCs() {
+func (c *fencedPair) addBMCs() {
 	c.AddNetwork("bmc", "eth1", 98)
 	c.IP("-n", c.NS(lab.World), "addr", "add", bmcAddress+"/24", "dev", "bmc-switch")
 	for at, server := range bothServers {
@@ -52,11 +58,11 @@ func (c *twoVMs) addBMCs() {
 	}
 }
 
-func (c *twoVMs) hasPower(server string) bool {
+func (c *fencedPair) hasPower(server string) bool {
 	return string(lab.Must(os.ReadFile(c.Path("bmc-"+server, "power")))) == "1"
 }
 
-func (c *twoVMs) switchPower(server string, on bool) {
+func (c *fencedPair) switchPower(server string, on bool) {
 	state, change := "1", c.PowerOn
 	if !on {
 		state, change = "0", func(string) { c.PowerOff(server) }
@@ -68,21 +74,26 @@ func (c *twoVMs) switchPower(server string, on bool) {
 }
 
 // obey carries out the orders that the BMCs get, until something is done.
-func (c *twoVMs) obey(what string, done func() bool) {
+func (c *fencedPair) obey(what string, done func() bool) {
 	c.T.Helper()
 	c.Until(what, 3*time.Minute, func() bool {
 		for _, server := range bothServers {
-			for order, on := range map[string]bool{"order-0": false, "order-1": true} {
-				if os.Remove(c.Path("bmc-"+server, order)) == nil {
-					c.switchPower(server, on)
-				}
+			if os.Remove(c.Path("bmc-"+server, "order-0")) == nil && c.due[server].IsZero() {
+				c.due[server] = time.Now().Add(c.delay)
+			}
+			if at, ordered := c.due[server]; ordered && !time.Now().Before(at) {
+				delete(c.due, server)
+				c.switchPower(server, false)
+			}
+			if os.Remove(c.Path("bmc-"+server, "order-1")) == nil {
+				c.switchPower(server, true)
 			}
 		}
-		return done()
+		return len(c.due) == 0 && done()
 	})
 }
 
-func (c *twoVMs) addFenceDevice(server string, port int) {
+func (c *fencedPair) addFenceDevice(server string, port int) {
 	tester := lab.OtherServer(server)
 	set := []string{"fence", "set", server, "fence_ipmilan", "ip=" + bmcAddress, fmt.Sprint("ipport=", port), "username=fence", "lanplus=1", "cipher=3"}
 	c.Ask(tester, "cluster", "evacuate", server, "--force")
@@ -101,7 +112,13 @@ func (c *twoVMs) addFenceDevice(server string, port int) {
 // With the real fence_ipmilan, both VMs survive a server that goes off, one that hangs, and a cut cable, without a command.
 func TestFenceAgents(t *testing.T) {
 	tier.Trial(t)
-	c, _ := newPair(t)
+	t.Run("quick", func(t *testing.T) { loseBothServers(t, 0) })
+	t.Run("slow", func(t *testing.T) { loseBothServers(t, 10*time.Second) })
+}
+
+func loseBothServers(t *testing.T, delay time.Duration) {
+	pair, _ := newPair(t)
+	c := &fencedPair{pair, delay, map[string]time.Time{}}
 	c.addBMCs()
 	for at, server := range bothServers {
 		c.addFenceDevice(server, 623+at)
@@ -110,25 +127,37 @@ func TestFenceAgents(t *testing.T) {
 	var found []string
 	for _, fault := range []string{"goes off", "hangs", "loses its cable"} {
 		for _, server := range bothServers {
-			c.Until("both devices are ready", time.Minute, func() bool { return strings.Count(c.Ask("a", "fence", "list"), "ready") == 2 })
-			time.Sleep(2 * time.Second) // for the first promise
-			switch fault {
-			case "goes off":
-				c.switchPower(server, false)
-			case "hangs":
-				c.CutPower(server)
-			default:
-				c.IP("-n", c.NS(lab.World), "link", "set", "v-"+server, "down")
-			}
-			end := time.Now().Add(ties.PromiseTime)
-			c.obey("both turns are over", func() bool { return time.Now().After(end) })
-			if c.hasPower(server) || !c.hasPower(lab.OtherServer(server)) {
-				c.Fatalf("%s %s, and it is not the only server that is off", server, fault)
-			}
+			c.strike(server, fault)
 			found = append(found, fmt.Sprintf("%s and %s if %s %s", lab.Spell(c.served(lab.OtherServer(server))), lab.Spell(c.served(server)), server, fault))
 			c.switchPower(server, true)
 			c.spread()
 		}
 	}
-	lab.Report(t, "None of %d acknowledged writes was lost. The clients of the surviving and of the lost primary waited %s.", c.end(), strings.Join(found, "; "))
+	lab.Report(t, "With BMCs that cut the power after %.0f s, none of %d acknowledged writes was lost. The clients of the surviving and of the lost primary waited %s.",
+		delay.Seconds(), c.end(), strings.Join(found, "; "))
+}
+
+// strike lets a server fail, and waits until the other one reports that it is off.
+func (c *fencedPair) strike(server, fault string) {
+	last := lab.OtherServer(server)
+	c.Until("both devices are ready", time.Minute, func() bool { return strings.Count(c.Ask("a", "fence", "list"), "ready") == 2 })
+	c.T.Log(c.Ask("a", "fence", "list"), c.VM("a", server).Survives)
+	time.Sleep(3 * time.Second) // for the first promises
+	switch fault {
+	case "goes off":
+		c.switchPower(server, false)
+	case "hangs":
+		c.CutPower(server)
+	default:
+		c.IP("-n", c.NS(lab.World), "link", "set", "v-"+server, "down")
+	}
+	c.obey("a server is off", func() bool { return !c.hasPower(server) || !c.hasPower(last) })
+	news := map[bool]string{true: server + " is off", false: "has switched " + server + " off"}[fault == "goes off"]
+	c.obey("the status says: "+news, func() bool {
+		if !c.hasPower(last) {
+			c.Fatalf("%s %s, and %s was switched off", server, fault, last)
+		}
+		out, _, _ := c.TryOnce(last, "status")
+		return strings.Contains(strings.Join(strings.Fields(out), " "), news)
+	})
 }

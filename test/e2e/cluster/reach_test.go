@@ -75,7 +75,7 @@ func TestReach(t *testing.T) {
 	}
 	witness := party{user: stranger, drive: l.Path("w", "state"), keys: []string{l.Path("w", "state", "pki", "node")}}
 	check("Witness", witness)
-	l.Refused("w", "archive history own", "not a witness")
+	l.Ask("w", "archive", "history", "own") // a server answers that
 
 	witness.drive, witness.keys = l.Path("drive"), []string{l.Path("drive", "pki", "node")}
 	l.Crash("w")

@@ -231,6 +231,7 @@ func (s engineSettings) start(t *testing.T, cfg machine.Config) *shaken {
 	traces, err := codemem.New(s.TraceCache)
 	keep(traces, err)
 	m.Translate(traces.RW, traces.RX())
+	m.OnFlush(func(unused []byte) { clear(unused[:min(len(unused), 1<<20)]) }) // as the host does with what it gets back
 	if s.DirectCache > 0 && m.CanUseMMU() && mmu.Check() == nil {
 		direct, err := codemem.New(s.DirectCache)
 		keep(direct, err)

@@ -23,7 +23,7 @@ func (c *cluster) bootHost(v *vm) *host {
 	}
 	in, known := planner.Instance{VM: v.Name, Epoch: record.Epoch, Arbiter: true, Fence: true, Replicated: true}, record
 	if in.Reserved = v.Arbiter.Reserved; in.Reserved {
-		in.Owner, known = v.holder.name, v.Arbiter.Behind
+		in.Owner, known = c.holderOf(v).name, v.Arbiter.Behind
 	}
 	var hosts []planner.Host
 	for _, h := range c.hosts {

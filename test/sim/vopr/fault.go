@@ -7,6 +7,7 @@ import (
 	"math/bits"
 	"strings"
 
+	"tandem/internal/cluster/tiebreak"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
 	"tandem/internal/core/world"
@@ -291,11 +292,16 @@ func (c *cluster) victim(do func(k *copyOf)) {
 }
 
 func (c *cluster) powerOff(h *host) {
-	if !h.up {
-		return
+	if h.up {
+		c.halt(h)
+		c.w.After(c.upTo(c.plan.absence), func() { c.powerOn(h) })
 	}
+}
+
+// halt ends everything on a host, which stays off.
+func (c *cluster) halt(h *host) {
 	c.say("%s loses power", h.name)
-	h.up = false
+	h.up, h.daemon, h.saved.memory = false, nil, tiebreak.Memory{}
 	for _, k := range c.on(h) {
 		k.p.PullPlug()
 		h.gone = append(h.gone, k.p)
@@ -305,7 +311,6 @@ func (c *cluster) powerOff(h *host) {
 			v.own[h.id].PowerLoss()
 		}
 	}
-	c.w.After(c.upTo(c.plan.absence), func() { c.powerOn(h) })
 }
 
 func (c *cluster) powerOn(h *host) {
@@ -318,6 +323,7 @@ func (c *cluster) powerOn(h *host) {
 		p.Reboot()
 	}
 	h.gone = nil
+	c.startDaemon(h)
 }
 
 // on lists the copies on a host.
@@ -382,6 +388,7 @@ func (c *cluster) heal() {
 			}
 		}
 	}
+	c.pair.rewire()
 	c.net.Retry()
 }
 

@@ -29,6 +29,9 @@ type host struct {
 	noArbiter, noStore, noSwitch bool
 	lazy                         world.Time     // added to claims and fences
 	gone                         []*sim.Process // since it lost power
+
+	daemon *daemon // if primaries reserve their next epoch, and it runs
+	saved  saved   // by its daemons
 }
 
 // vm is one protected VM, with what looks after it.
@@ -42,8 +45,8 @@ type vm struct {
 	own     []*sim.Storage // by host, if each has a disk of its own
 
 	stream            stream
-	holder            *host // of its reservation
-	handovers, losses int   // takeovers that were planned, and those that were not
+	revision          int // of its claim, as far as daemons have written it
+	handovers, losses int // takeovers that were planned, and those that were not
 }
 
 // copyOf is one copy of a VM in its process.
@@ -64,6 +67,7 @@ type copyOf struct {
 	state ft.State // reported last
 
 	passive   bool
+	behind    bool // see tiebreak.NoteBehind
 	deferred  bool // it has deferred a flush
 	protected bool // its primary has said so
 }
@@ -152,7 +156,7 @@ func (c *cluster) config(k *copyOf) replica.Config {
 	cfg.FT.VM, cfg.FT.Machine, cfg.FT.Arbiter = ft.VM{1, byte(k.v.id)}, machine.Version, "sim"
 	cfg.FT.Name, cfg.FlushesWait = k.p.Name, c.plan.flushesWait
 	cfg.Slice, cfg.CloneRate = 2000, c.plan.cloneRate
-	cfg.HashEvery, cfg.HashSteps, cfg.SettleEvery = c.plan.hashEvery, 0, c.plan.hashEvery
+	cfg.HashEvery, cfg.SettleEvery = c.plan.hashEvery, c.plan.hashEvery
 	if c.plan.storms && !c.plan.long { // so that hangs are noticed within a round
 		cfg.HangTimeout = 2 * c.plan.timeout
 	}
@@ -235,13 +239,11 @@ func (c *cluster) backup(of *copyOf, h *host) {
 // care is the cluster service of a VM: it looks now and then.
 func (c *cluster) care(v *vm) {
 	c.bury(v)
-	if c.ties {
-		c.breakTies(v)
-	}
 	if c.plan.managed {
 		c.checkDisks(v)
 	}
 	switch on := v.primary(); {
+	case c.pair != nil && (!c.pair.isJoined() || c.pair.isFencing() || len(v.copies) > 1):
 	case len(v.copies) == 0 && c.plan.managed:
 		if h := c.bootHost(v); h != nil {
 			c.boot(v, h)
@@ -348,6 +350,7 @@ func (c *cluster) report(k *copyOf, e replica.Event) {
 	case replica.StateChanged:
 		c.say("%s: %v → %v: %s", k.p.Name, e.From, e.To, e.Text)
 		c.res.Marks.state(k.Role(), e)
+		k.host.daemon.wake()
 		if k.state = e.To; e.To == ft.Live && e.Cause == ft.HandedOver {
 			k.v.handovers++
 		} else if e.To == ft.Live {

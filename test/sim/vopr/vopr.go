@@ -52,6 +52,7 @@ type Options struct {
 	Long    bool           // a cluster that is watched for hours, among few faults
 	Several bool           // VMs have several backups
 	Ties    bool           // primaries reserve their next epoch; see ties.go
+	Fencing bool           // and there are two servers with fence devices; see fencing.go
 	Bridged bool           // and further cards; see bridged.go
 	// Trace is told what happens, as it does.
 	Trace func(line string)
@@ -88,6 +89,7 @@ type cluster struct {
 	only   struct{ streams, beats [][]bool }
 	calm   bool
 	ties   bool
+	pair   *pair      // if Options.Fencing is set
 	jumped world.Time // sum of all jumps of clocks
 	free   [][]byte   // memory of copies that are gone
 	names  int
@@ -112,15 +114,20 @@ func Run(seed uint64, o Options) *Result {
 	if o.Bridged { // other clients would take most of the time
 		c.plan.bridged, c.plan.vms, c.plan.clients, c.plan.think = true, 1, 1, max(c.plan.think, 64*ms)
 	}
-	if c.ties = o.Ties; c.ties {
+	if c.ties = o.Ties || o.Fencing; c.ties {
 		c.plan.storms = true // a single fault may then keep a VM waiting
+	}
+	storm := c.storm
+	if o.Fencing {
+		c.pair = c.drawPair()
+		storm = c.pair.round
 	}
 	c.build()
 	for round := 0; round < c.plan.rounds && len(c.broken()) == 0; round++ {
 		c.say("round %d", round)
-		c.storm()
+		storm()
 		c.rest()
-		if c.ties && c.plan.managed {
+		if o.Ties && c.plan.managed {
 			c.loseLoneHolder()
 			c.rest()
 		}
@@ -186,6 +193,9 @@ func (c *cluster) build() {
 			c.newClient(v, id).next()
 		}
 		c.care(v)
+	}
+	for _, h := range c.hosts {
+		c.startDaemon(h)
 	}
 }
 

@@ -69,6 +69,36 @@ func TestTies(t *testing.T) {
 	}
 }
 
+// Two servers with fence devices lose no write, keep a server that can serve, and serve again within the time that they have stated.
+func TestFencing(t *testing.T) {
+	guest := machinetest.Service(t, 2, "-DTICK=600000000")
+	var marks vopr.Marks
+	n := *seeds
+	if n == usualSeeds {
+		n /= 4
+	}
+	for seed := *first; seed < *first+uint64(n); seed++ {
+		r := vopr.Run(seed, vopr.Options{Guest: guest, Fencing: true})
+		if marks.Merge(r.Marks); len(r.Broken) > 0 {
+			story := strings.Join(r.Story[max(0, len(r.Story)-*storyLines):], "\n")
+			t.Fatalf("seed %d: %s\n%s\n\n%s\nrun it again: make trial T=sim FENCING=1 SEED=%[1]d", seed, r.Plan, story, strings.Join(r.Broken, "\n"))
+		}
+	}
+	for _, what := range vopr.Fencing {
+		if t.Logf("%9d  %s", marks.Count(what), what); marks.Count(what) == 0 && n > usualSeeds {
+			t.Errorf("%q never happened", what)
+		}
+	}
+}
+
+// One seed is one run, also with fence devices.
+func TestFencingRepeats(t *testing.T) {
+	o := vopr.Options{Guest: machinetest.Service(t, 2, "-DTICK=600000000"), Fencing: true}
+	if once, again := vopr.Run(1, o), vopr.Run(1, o); !slices.Equal(once.Story, again.Story) || len(once.Story) == 0 {
+		t.Error("one seed gave two runs")
+	}
+}
+
 // A planned move loses and doubles no frame, on any card and in any VLAN, with one backup or several, and with both engines.
 func TestBridged(t *testing.T) {
 	defer func(was bool) { *bridged = was }(*bridged)

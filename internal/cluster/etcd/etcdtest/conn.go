@@ -23,13 +23,14 @@ type conn struct {
 	process
 	grpc.ClientConnInterface          // no stream is used
 	endpoints                []string // guarded by s.mu
+	creds                    credentials
 	turn                     int
 }
 
 // Dial implements etcd.Provider.
 func (p process) Dial(cfg etcd.Config) (*etcd.Client, error) {
 	c := clientv3.NewCtxClient(p.life)
-	k := &conn{process: process{p.s, c.Ctx(), p.host}, endpoints: cfg.Endpoints}
+	k := &conn{process: process{p.s, c.Ctx(), p.host}, endpoints: cfg.Endpoints, creds: credentialsOf(cfg.CA, cfg.Cert)}
 	c.KV, c.Lease, c.Watcher = clientv3.NewKVFromKVClient(pb.NewKVClient(k), nil), leases{c: k}, watcher{c: k}
 	c.Cluster = clientv3.NewClusterFromClusterClient(pb.NewClusterClient(k), nil)
 	c.Maintenance = clientv3.NewMaintenanceFromMaintenanceClient(pb.NewMaintenanceClient(k), nil)
@@ -53,7 +54,7 @@ func (c *conn) pick(ctx context.Context, fits func(*member) bool) (picked *membe
 	err := c.s.await(ctx, c.life, func() bool {
 		for range c.endpoints {
 			c.turn++
-			if picked = c.s.memberAt(c.endpoints[c.turn%len(c.endpoints)]); picked != nil && c.s.reaches(c.host, picked.host) && fits(picked) {
+			if picked = c.s.memberAt(c.endpoints[c.turn%len(c.endpoints)]); picked != nil && c.s.reaches(c.host, picked.host) && c.s.handshake(c.creds, picked.creds) && fits(picked) {
 				return true
 			}
 		}
@@ -170,6 +171,8 @@ func (m *member) answer(request, reply any) (err error) {
 		err = status.Errorf(codes.Unimplemented, "package etcdtest does not know a %T", q)
 	}
 	if g.revision != m.has.revision || !slices.Equal(g.roster, m.has.roster) {
+		// Etcd answers once it has applied a change, even one that costs the quorum (EtcdServer.configure).
+		m.has, g.leader.has = g.state, g.state
 		m.s.settle()
 	}
 	return err

@@ -37,6 +37,9 @@ type Server struct {
 	cut     []string  // the hosts that reach no other
 	late    func() time.Duration
 	lastID  uint64 // of members and leases
+
+	chains   map[string]string  // by path: the certificates as CheckCertificates has read them
+	verdicts map[[2]string]bool // by CAs and certificate
 }
 
 const (

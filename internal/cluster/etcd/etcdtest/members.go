@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -40,6 +41,7 @@ type group struct {
 type member struct {
 	process
 	cfg   etcd.ServerConfig
+	creds credentials
 	id    uint64
 	group *group
 	has   state // as far as it has followed
@@ -74,7 +76,7 @@ func (s *Server) newGroup(st state, term uint64) *group {
 
 // Serve implements etcd.Provider.
 func (p process) Serve(ctx context.Context, cfg etcd.ServerConfig) (etcd.Embedded, error) {
-	m := &member{process: p, cfg: cfg}
+	m := &member{process: p, cfg: cfg, creds: credentialsOf(cfg.CA, cfg.Cert)}
 	if err := m.start(); err != nil {
 		return nil, err
 	}
@@ -111,6 +113,9 @@ func (m *member) start() error {
 	case !m.enter():
 		return etcd.ErrRoster
 	}
+	if m.cfg.Alone && !m.has.votes(m.id) {
+		panic("etcd can't make a learner its only voter")
+	}
 	if m.cfg.Alone {
 		m.group = s.newGroup(m.has, m.group.term)
 		for _, other := range m.has.roster {
@@ -124,9 +129,9 @@ func (m *member) start() error {
 	return os.MkdirAll(filepath.Join(m.cfg.Dir, "member", "wal"), 0o700)
 }
 
-// enter finds the newest group that awaits a member without data.
+// enter finds the newest group that awaits a member without data. One that is not told to join founds a group of its own.
 func (m *member) enter() bool {
-	if len(m.s.groups) == 0 {
+	if len(m.s.groups) == 0 || !m.cfg.Joins && !strings.Contains(m.cfg.Members, ",") {
 		g := m.s.newGroup(state{store: store{revision: 1}}, 0)
 		for founder := range strings.SplitSeq(m.cfg.Members, ",") {
 			_, peer, _ := strings.Cut(founder, "=")
@@ -143,6 +148,29 @@ func (m *member) enter() bool {
 	return m.group != nil
 }
 
+// BackUpMember returns a function that gives the member at a client URL its present log back, while it is stopped.
+func (s *Server) BackUpMember(client string) (restore func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	was := *s.memberAt(client)
+	was.ended = etcd.ErrOut
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		old := was
+		for _, g := range s.groups { // the newest group that still counts on it can bring it up to date
+			if g.index(old.id) >= 0 && (len(g.roster) > 1 || len(old.has.roster) == 1) {
+				old.group = g
+			}
+		}
+		// A member that was removed since knows nothing of that, and campaigns among the voters in its own log (raft.campaign).
+		if old.group.votesAlone(old.id) || was.group.index(old.id) < 0 && old.has.votesAlone(old.id) {
+			old.group = s.newGroup(old.has, old.group.term)
+		}
+		s.members[slices.Index(s.members, s.memberAt(client))] = &old
+	}
+}
+
 func (s *Server) memberAt(client string) *member {
 	for _, m := range s.members {
 		if m.cfg.Client == client {
@@ -152,18 +180,23 @@ func (s *Server) memberAt(client string) *member {
 	return nil
 }
 
-func (m *member) runs() bool           { return m != nil && m.ended == nil && m.life.Err() == nil }
-func (m *member) hears(o *member) bool { return m.runs() && o.runs() && m.s.reaches(m.host, o.host) }
-func (m *member) follows() bool        { return m.hears(m.group.leader) }
+func (m *member) runs() bool { return m != nil && m.ended == nil && m.life.Err() == nil }
+func (m *member) hears(o *member) bool {
+	return m.runs() && o.runs() && m.s.reaches(m.host, o.host) && (m == o || m.s.handshake(m.creds, o.creds))
+}
+func (m *member) follows() bool { return m.hears(m.group.leader) }
 
 // asks reports whether a member's messages get to another. It sends them only to the addresses in its own roster.
 func (m *member) asks(o *member) bool {
 	return m.hears(o) && slices.ContainsFunc(m.has.roster, func(e etcd.Member) bool { return e.Peer == o.cfg.Peer })
 }
 
-func (m *member) votes() bool {
-	at := m.group.index(m.id)
-	return at >= 0 && !m.group.roster[at].Learner
+func (m *member) votes() bool { return m.group.votes(m.id) }
+
+func (st *state) votes(id uint64) bool { return st.index(id) >= 0 && !st.roster[st.index(id)].Learner }
+
+func (st *state) votesAlone(id uint64) bool {
+	return st.votes(id) && !slices.ContainsFunc(st.roster, func(e etcd.Member) bool { return e.ID != id && !e.Learner })
 }
 
 func (m *member) hasQuorum() bool {
@@ -260,4 +293,13 @@ func (m *member) Close() {
 	defer m.s.mu.Unlock()
 	m.ended = etcd.ErrOut
 	m.s.settle()
+}
+
+func (m *member) Read(prefix string) (kvs []*mvccpb.KeyValue, revision int64) {
+	m.s.mu.Lock()
+	defer m.s.mu.Unlock()
+	if !m.runs() {
+		return nil, 0
+	}
+	return slices.Clone(m.has.between([]byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix)))), m.has.revision
 }

@@ -182,7 +182,9 @@ func (t tenant) checkNetwork(network string) error {
 	cfg, isTap := site.Card{Network: network}.Tap()
 	sameTap := func(c site.Card) bool { other, is := c.Tap(); return is && other.Name == cfg.Name }
 	inUse := func(v client.VM) bool { return slices.Contains(specs.NetworksOf(v.Spec), network) }
-	switch {
+	switch _, routed := (site.Card{Network: network}).Route(); {
+	case routed: // it could be the address of any machine that the servers reach
+		return t.Refuse("choose a routed address: %s", askAdmin)
 	case isTap && t.otherVM(func(s client.Spec) bool { return slices.ContainsFunc(vmspec.Cards(s), sameTap) }):
 		return t.Refuse("use the tap device %.80q, which is taken: choose another name", cfg.Name)
 	case network == "none", isTap && cfg.Bridge != "", !isTap && slices.ContainsFunc(t.cluster.VMs, inUse):

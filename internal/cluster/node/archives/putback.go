@@ -29,6 +29,7 @@ import (
 const (
 	agentTime      = 2 * time.Minute
 	maxPutBackRuns = 5
+	baseTime       = time.Hour // for the first base after a boot, which reads whole disks
 )
 
 var errNoAgent = errors.New("the guest can't be reached through its agent")
@@ -112,9 +113,15 @@ func (w *puttingBack) Phases() []tasks.Phase {
 func (w *puttingBack) putBack(ctx context.Context, r *tasks.Run) error {
 	j := &putback.Job{PutBackRequest: w.Request, VM: w, Report: client.PutBackReport{PutBackSummary: w.Summary}}
 	j.Observer = putBackTask{r, w, j}
-	err := j.Run(ctx)
+	run := func() error {
+		if err := w.awaitBase(ctx, r); err != nil {
+			return err
+		}
+		return j.Run(ctx)
+	}
+	err := run()
 	for runs := 1; errors.Is(err, errNoAgent) && runs < maxPutBackRuns && w.awaitAgent(ctx, agentTime) == nil; runs++ {
-		err = j.Run(ctx)
+		err = run()
 	}
 	if err != nil {
 		j.Report.Error = cmp.Or(context.Cause(ctx), err).Error()
@@ -128,6 +135,25 @@ func (w *puttingBack) putBack(ctx context.Context, r *tasks.Run) error {
 		return api.Fail(http.StatusConflict, err)
 	}
 	return err
+}
+
+// awaitBase waits for the first base of a VM that has booted since the task began. Until then its present files can't be read.
+func (w *puttingBack) awaitBase(ctx context.Context, r *tasks.Run) error {
+	var lacking error
+	w.rw.Records.AwaitFor(ctx, baseTime, func(s *registry.Snapshot) bool {
+		v, exists := s.VM(w.VM)
+		if lacking = nil; exists {
+			lacking = checkPresent(ctx, unsealed(w.rw.Records, s), v, time.Now())
+		}
+		if errors.Is(lacking, errNotYet) {
+			r.Show(ctx, "base", "waiting for the first base since the VM's start")
+		}
+		return !errors.Is(lacking, errNotYet)
+	})
+	if errors.Is(lacking, errNotYet) {
+		return api.Failf(http.StatusConflict, "the present state of %s is not in its archive (%v): repeat the command once tandem archive history shows it", w.VM, lacking)
+	}
+	return context.Cause(ctx)
 }
 
 // Undo leaves each file as it is, because taking the work back would be as long as the work itself.

@@ -4,6 +4,8 @@ package bootfiles
 
 import (
 	"context"
+	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -12,6 +14,7 @@ import (
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/site"
 )
 
@@ -35,6 +38,42 @@ func (good goodBridges) problem(devices system.Devices, networks []string) strin
 	return ""
 }
 
+// vetRoute examines a routed card on this host. The records know only the addresses of the cluster's own networks.
+func (bf *Finder) vetRoute(networks []string) wiring.Opinion {
+	var machines []netip.Addr
+	for _, h := range bf.records.Last().Nodes {
+		if ip, err := netip.ParseAddr(h.Address); err == nil {
+			machines = append(machines, ip)
+		}
+	}
+	for _, c := range site.Cards(networks) {
+		if card, routed := c.Route(); routed {
+			return bf.local.System.VetRoute(card, machines)
+		}
+	}
+	return wiring.Opinion{}
+}
+
+// judgeRoute refuses a routed card that would do harm, and warns of one that may not work.
+func judgeRoute(findings []Finding) (warnings []string, err error) {
+	var remote []netip.Addr
+	for _, f := range findings {
+		if f.Route.Refusal != "" {
+			return nil, api.Failf(http.StatusConflict, "on %s, %s", f.host, f.Route.Refusal)
+		}
+		if f.Route.Trouble != "" {
+			warnings = append(warnings, f.host+" can't run this VM: "+f.Route.Trouble)
+		}
+		for _, ip := range f.Route.Remote {
+			if !slices.Contains(remote, ip) {
+				remote = append(remote, ip)
+				warnings = append(warnings, ip.String()+" is in no subnet of "+f.host+": check it for a typo, or have BGP or tandem address set lead the network to it")
+			}
+		}
+	}
+	return warnings, nil
+}
+
 // newerCards returns a VM's cards if an older daemon would not understand them, and otherwise nil.
 func newerCards(s client.Spec) []string {
 	if list := s.Networks(); len(list) > 1 || !slices.Equal(list, specs.NetworksOf(s)) {
@@ -43,7 +82,7 @@ func newerCards(s client.Spec) []string {
 	return nil
 }
 
-// JudgeCards is judgeBridge, and also refuses cards that some host's daemon would leave out.
+// JudgeCards is judgeBridge, and also refuses cards that some host's daemon would leave out, or that would take a machine's address.
 func JudgeCards(q bootRequest, findings []Finding) (warnings []string, err error) {
 	older := hostsWhere(findings, func(f Finding) bool {
 		return client.Missing(f.err) || f.err != nil && client.UnknownField.MatchString(f.err.Error())
@@ -51,7 +90,12 @@ func JudgeCards(q bootRequest, findings []Finding) (warnings []string, err error
 	if len(q.Cards) > 0 && len(older) > 0 {
 		return nil, api.Refuse("several network cards, mac= and vlan= need a newer tandem on %s: upgrade all hosts first", strings.Join(older, " and "))
 	}
-	return judgeBridge(findings)
+	routed, err := judgeRoute(findings)
+	if err != nil {
+		return nil, err
+	}
+	warnings, err = judgeBridge(findings)
+	return append(warnings, routed...), err
 }
 
 // SurveyCards asks all hosts whether they can connect a VM's cards.

@@ -23,6 +23,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/bootload"
 	"tandem/internal/image"
 	"tandem/internal/machine"
@@ -111,6 +112,7 @@ type found struct {
 type Finding struct {
 	Items  map[string]found `json:"items"`            // by kind
 	Bridge string           `json:"bridge,omitempty"` // why the VM's bridge can't be used
+	Route  wiring.Opinion   `json:"route,omitzero"`   // of the VM's routed card
 
 	host string
 	err  error // why the host did not answer
@@ -151,7 +153,8 @@ func (bf *Finder) FindForPeer(_ context.Context, q bootRequest) (Finding, error)
 
 // findHere reports what this host has.
 func (bf *Finder) findHere(q bootRequest) Finding {
-	out := Finding{Items: map[string]found{}, Bridge: bridgeProblem(bf.local.System, append([]string{q.Network}, q.Cards...)...)}
+	networks := append([]string{q.Network}, q.Cards...)
+	out := Finding{Items: map[string]found{}, Bridge: bridgeProblem(bf.local.System, networks...), Route: bf.vetRoute(networks)}
 	for _, item := range BootItems(q.spec(), &client.Pins{}) {
 		find := bf.findFile
 		switch item.kind {

@@ -15,6 +15,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
@@ -33,7 +34,7 @@ func (sg *Storage) checkedPath() string {
 }
 
 func (sg *Storage) loadChecked() (checked map[string]string) {
-	if b, err := os.ReadFile(sg.checkedPath()); err != nil || json.Unmarshal(b, &checked) != nil {
+	if b, err := os.ReadFile(sg.checkedPath()); err != nil || json.Unmarshal(b, &checked) != nil || len(checked) == 0 {
 		return nil // all forks are compared again
 	}
 	return checked
@@ -50,12 +51,16 @@ const (
 
 func nextForkStep(s *registry.Snapshot, v client.VM, host string, runs bool) forkStep {
 	forks := s.UncheckedForks(v, host)
-	if len(forks) == 0 {
+	if len(forks) == 0 && !s.IsForeign(v, host) {
 		return waitForNow
 	}
 	current := observe.CurrentHosts(s, v)
-	wentOn := s.Claims[v.Name].Epoch > forks[len(forks)-1].Epoch
-	switch ours := slices.Contains(current, host); {
+	ours := slices.Contains(current, host)
+	wentOn := ours
+	if len(forks) > 0 {
+		wentOn = s.Claims[v.Name].Epoch > forks[len(forks)-1].Epoch
+	}
+	switch {
 	case !s.MayBeNewer(v, host), ours && wentOn:
 		return noteChecked
 	case ours, runs, len(current) == 0, !wentOn && len(observe.UpHosts(s, current)) == 0:
@@ -68,6 +73,9 @@ func nextForkStep(s *registry.Snapshot, v client.VM, host string, runs bool) for
 func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 	self := sg.records.Self()
 	for _, v := range s.VMs {
+		if sg.restoreFork(ctx, c, s, v) {
+			continue
+		}
 		if s.IsVindicated(v, self) && !sg.table.HasReplica(v.Name) && s.Filling(v) == nil {
 			sg.trust(ctx, c, v.Name)
 			continue
@@ -78,8 +86,13 @@ func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.S
 		}
 		files, forks := sg.storage.VMs[v.Name], s.UncheckedForks(v, self)
 		checked := maps.Collect(maps.All(sg.storage.Checked))
-		maps.DeleteFunc(checked, func(vm, _ string) bool { _, exists := s.VM(vm); return !exists })
-		checked[v.Name] = forks[len(forks)-1].ID
+		maps.DeleteFunc(checked, func(vm, _ string) bool {
+			_, exists := s.VM(vm)
+			return !exists && len(sg.storage.VMs[vm].Disks) == 0 // a recovery restores one VM after another
+		})
+		if delete(checked, v.Name); len(forks) > 0 {
+			checked[v.Name] = forks[len(forks)-1].ID
+		}
 		renamed := make(chan string, len(files.Disks))
 		err := sg.local.OnDrive(func() error {
 			if err := local.CheckDriveMounted(sg.local.State); err != nil {
@@ -89,6 +102,9 @@ func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.S
 				if err := sg.setAside(v, files, renamed); err != nil {
 					return err
 				}
+			}
+			if err := local.SaveJSON(sg.historyPath(), keyring.HistoryOf(s)); err != nil {
+				return err
 			}
 			return local.SaveJSON(sg.checkedPath(), checked)
 		})
@@ -101,7 +117,9 @@ func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.S
 			}
 			continue
 		}
-		sg.storage.Checked = checked
+		if sg.storage.Checked = checked; len(checked) == 0 {
+			sg.storage.Checked = nil // as etcd returns it
+		}
 		sg.local.Kick()
 	}
 }
@@ -135,5 +153,5 @@ func (sg *Storage) setAside(v client.VM, files registry.DiskFiles, renamed chan<
 
 func describeSetAside(vm, host, disk string, written time.Time) string {
 	return fmt.Sprintf("a copy on %s, last written at %s, may hold writes that %s lacks, so it was set aside as %s: "+
-		"look at it with 'tandem create NAME --disk %s', and delete it with 'tandem disk delete'", host, observe.WrittenAt(written), vm, disk, disk)
+		"look at it with 'tandem create NAME --image IMAGE --disk %s --start', and delete it with 'tandem disk delete'", host, observe.WrittenAt(written), vm, disk, disk)
 }

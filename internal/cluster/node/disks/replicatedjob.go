@@ -77,7 +77,8 @@ func (fl *Filler) diskJobHere(ctx context.Context, vm string, job DiskJob) error
 		}
 	}
 	if job.Adopt {
-		if err := c.AddFork(ctx, s, v, fl.storage.diskFiles(vm).LastClaims()); err != nil {
+		fork := registry.Fork{Claims: fl.storage.diskFiles(vm).LastClaims(), Foreign: s.IsForeign(v, fl.records.Self())}
+		if err := c.AddFork(ctx, s, v, fork); err != nil {
 			return err
 		}
 		if _, err := fl.takeEpoch(ctx, v, processes.NewToken(), func(*registry.Snapshot) (bool, error) { return true, nil }); err != nil {
@@ -119,6 +120,11 @@ func (dr *Drives) StartStale(ctx context.Context, name string, q client.StaleSta
 	loss := lossOf(s, v, q.Host)
 	if !q.AcceptLoss {
 		return client.StaleStart{}, api.Failf(http.StatusConflict, "%s. Add --yes to accept that", loss)
+	}
+	if marked := s.Storage[q.Host].VMs[v.Name].LastClaims(); len(marked) > 0 && marked[0].Epoch > s.Claims[v.Name].Epoch {
+		if err := dr.BranchOff(ctx); err != nil { // the disks are newer than the records
+			return client.StaleStart{}, err
+		}
 	}
 	if err := dr.filler.DiskJobAt(ctx, s, q.Host, v.Name, DiskJob{Adopt: true}); err != nil {
 		return client.StaleStart{}, err

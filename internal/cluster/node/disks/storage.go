@@ -42,6 +42,8 @@ type Storage struct {
 	transfer *snapshots.Transfer
 	tasks    *tasks.Runner
 
+	recalled sync.Map // by VM: a *diskMemory
+
 	// Of the controller of the replicas.
 	storage  registry.Storage // of this host, as it was last scanned
 	measured time.Time
@@ -132,6 +134,15 @@ func (sg *Storage) scan() registry.Storage {
 		}
 	}
 	return st
+}
+
+// Files describes this host's copies of a VM's disks as they are now. It is empty if the drive hangs.
+func (sg *Storage) Files(vm string) registry.DiskFiles {
+	found := make(chan registry.DiskFiles, 1)
+	if sg.local.OnDrive(func() error { found <- sg.diskFiles(vm); return nil }) != nil {
+		return registry.DiskFiles{}
+	}
+	return <-found
 }
 
 // diskFiles describes this host's copies of a VM's disks. Copies with a damaged mark are stale.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -38,6 +39,19 @@ func (l *realLAN) Open(host string, overhear func(probe.ARP)) (func(context.Cont
 	return port.Serve, err
 }
 
+// Call implements system.LAN.
+func (l *realLAN) Call(lans []probe.LAN, machines []string, since time.Time) []string {
+	port := l.port.Load()
+	if port == nil {
+		return nil
+	}
+	responded := port.Responded(machines, since)
+	for _, at := range lans {
+		port.Call(at.Bridge, at.VLAN)
+	}
+	return responded
+}
+
 // Ask puts a question to all its stations at once.
 func (l *realLAN) Ask(ctx context.Context, q probe.Question) (o probe.Outcome) {
 	switch q.Test {
@@ -45,6 +59,9 @@ func (l *realLAN) Ask(ctx context.Context, q probe.Question) (o probe.Outcome) {
 		return connect(ctx, q)
 	case client.TestCheck:
 		return l.check(ctx, q)
+	}
+	if cfg, routed := q.Card.Route(); routed {
+		return l.askRouted(ctx, q, cfg)
 	}
 	port := l.port.Load()
 	if port == nil {
@@ -103,6 +120,9 @@ func connect(ctx context.Context, q probe.Question) (o probe.Outcome) {
 	if address, ok := q.Card.Switch(); ok {
 		c, err = netswitch.Reach(ctx, address, to)
 		o.Refused = err != nil // clients come the same way
+	} else if cfg, ok := q.Card.Route(); ok {
+		c, err = dialRouted(ctx, "tcp", cfg, to)
+		o.Refused, o.Impossible = errors.Is(err, syscall.ECONNREFUSED), isObstacle(err)
 	} else if _, ok := q.Card.Tap(); ok {
 		c, err = (&net.Dialer{}).DialContext(ctx, "tcp", to.String())
 		routes, _ := netlink.RouteGet(to.Addr().AsSlice())

@@ -48,13 +48,20 @@ func (l *realLAN) check(ctx context.Context, q probe.Question) (o probe.Outcome)
 	}
 	o.Detail = probe.OneLine(err.Error())
 	_, o.Refused = errors.AsType[servicecheck.Failure](err)
-	o.Impossible = slices.ContainsFunc(obstacles, func(obstacle error) bool { return errors.Is(err, obstacle) })
+	o.Impossible = isObstacle(err)
 	return o
+}
+
+func isObstacle(err error) bool {
+	return slices.ContainsFunc(obstacles, func(obstacle error) bool { return errors.Is(err, obstacle) })
 }
 
 // dialGuest connects to a check's port, if that is sure to reach the guest and no other machine.
 func dialGuest(ctx context.Context, network string, q probe.Question) (net.Conn, error) {
 	to := netip.AddrPortFrom(q.Stations[0].IP, q.Check.Port)
+	if cfg, routed := q.Card.Route(); routed {
+		return dialRouted(ctx, network, cfg, to)
+	}
 	address, onSwitch := q.Card.Switch()
 	_, onTap := q.Card.Tap()
 	switch {

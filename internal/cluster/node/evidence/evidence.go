@@ -7,10 +7,12 @@ package evidence
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"tandem/client"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/processes"
@@ -43,6 +45,7 @@ type Collector struct {
 	published map[string]registry.Evidence
 	at        time.Time // when that was
 	repaired  time.Time
+	called    time.Time
 	flushes   flushMeter
 
 	mu     sync.Mutex
@@ -81,7 +84,8 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 		copies = append(copies, probe.Copy{VM: p.VM, Token: p.Token, Primary: p.Status.Role == observe.RolePrimary, Rehearses: p.Rehearses, Status: &p.Status, Heard: p.Heard})
 	}
 	ec.mu.Lock()
-	all, questions := ec.prober.Step(ec.records.Self(), ec.records.Newest(), copies, now)
+	all, questions := ec.prober.Step(ec.records.Self(), ec.records.Last(), copies, now)
+	served := ec.servedElsewhere(now)
 	ec.mu.Unlock()
 	for _, q := range questions {
 		ec.local.Go(func() {
@@ -96,12 +100,19 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 		ec.published, ec.at = all, now
 	}
 	opened := ec.opened.Load()
-	ec.health.SetEvidence(health.Own{Evidence: ec.published, At: ec.at, Reflects: opened != nil && now.Sub(*opened) >= reflectTime, Heard: probe.HeardBy(copies, now)})
+	ec.health.SetEvidence(health.Own{Evidence: ec.published, At: ec.at, Reflects: opened != nil && now.Sub(*opened) >= reflectTime,
+		Heard: slices.Concat(probe.HeardBy(copies, now), ec.callServers(now)), Served: served})
 	return changed
 }
 
 // ask decrypts the secret of a question, and puts the question.
 func (ec *Collector) ask(ctx context.Context, q probe.Question) probe.Outcome {
+	if q.Test == client.TestWitness {
+		return ec.askWitness(q)
+	}
+	if _, routed := q.Card.Route(); routed && q.Test == client.TestNeighbour {
+		return ec.askUplink(q)
+	}
 	var err error
 	if q.Secret, err = ec.local.OpenSecret(q.Secret); err != nil {
 		return probe.Outcome{Impossible: true, Detail: err.Error()}

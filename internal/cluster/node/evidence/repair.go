@@ -4,6 +4,7 @@ package evidence
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -15,6 +16,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/control"
 	"tandem/internal/host/tap"
 )
@@ -43,6 +45,9 @@ func (ec *Collector) repair(ctx context.Context, replicas []processes.Replica, n
 			if cfg, isTap := card.Tap(); isTap {
 				ec.repairTap(ctx, p, cfg, now)
 			}
+		}
+		if cfg, routed := vmspec.Route(v.Spec); routed && p.Status.State == control.Replaying && errors.Is(ec.health.Wiring(cfg.Addresses[0]).Trouble, wiring.ErrTapLost) {
+			ec.replace(ctx, p, "its tap device "+cfg.Device()+" was deleted", now)
 		}
 		following := ec.records.Trouble() == nil && v.Primary != nil && v.Primary.Node != ec.records.Self() && p.Status.State == control.Replaying
 		if following && p.Rehearses && now.Sub(p.Heard) > muteTime {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package fencing stores the fence devices of two servers, tests them and runs them. Package tiebreak decides when one is used.
 package fencing
 
 import (
@@ -29,12 +30,13 @@ type Devices struct {
 	peers   *peers.Peers
 	tasks   *tasks.Runner
 
+	outlook   atomic.Pointer[registry.FenceRehearsal] // has only the times
 	found     atomic.Pointer[registry.FenceRehearsal]
 	rehearsed time.Time // only Rehearse uses it
 }
 
 const (
-	agentTime     = 20 * time.Second // bounds one run of an agent
+	agentTime     = 20 * time.Second // bounds a run of an agent that only asks for the status
 	rehearseEvery = time.Minute
 )
 
@@ -45,23 +47,31 @@ func NewDevices(lh *local.Host, rc *records.Records, ps *peers.Peers, rn *tasks.
 	return ds
 }
 
-// List describes the devices.
+// List describes the devices. Without a quorum, it uses the last records that this server has seen.
 func (ds *Devices) List(ctx context.Context) ([]client.FenceInfo, error) {
-	_, s, err := ds.records.Load(ctx)
-	if err != nil {
-		return nil, err
+	s, err := cmp.Or(ds.records.Seen(), ds.records.Remembered()), ds.records.Trouble()
+	if s == nil || err == nil {
+		var fresh *registry.Snapshot
+		if _, fresh, err = ds.records.Load(ctx); err == nil {
+			s = fresh
+		} else if s == nil {
+			return nil, err
+		}
 	}
 	list := []client.FenceInfo{}
 	for _, h := range s.Nodes {
 		if d, exists := s.FenceDevices[h.Name]; exists {
 			trouble, _ := s.FenceTrouble(h.Name)
-			list = append(list, client.FenceInfo{Host: h.Name, FenceDevice: d.Public, Tested: d.Tested, Trouble: trouble})
+			if err != nil {
+				trouble = "not known without a quorum; before that: " + cmp.Or(trouble, "no fault was found")
+			}
+			list = append(list, client.FenceInfo{Host: h.Name, FenceDevice: d.Public, Tested: d.Tested, Seconds: d.Times().Confirms.Seconds(), Trouble: trouble})
 		}
 	}
 	return list, nil
 }
 
-// Set stores the device of a server. It stays tested if only its secrets change.
+// Set stores the device of a server. It stays tested if only its passwords change.
 func (ds *Devices) Set(ctx context.Context, host string, d client.FenceDevice) (struct{}, error) {
 	if err := fence.Check(d); err != nil {
 		return struct{}{}, api.Refuse("%v", err)
@@ -79,10 +89,10 @@ func (ds *Devices) Set(ctx context.Context, host string, d client.FenceDevice) (
 	if reflect.DeepEqual(record.Public, s.FenceDevices[partner].Public) {
 		return struct{}{}, api.Refuse("that is the device of %s: give the address or the plug of %s", partner, host)
 	}
-	if was := s.FenceDevices[host]; reflect.DeepEqual(record.Public, was.Public) {
-		record.Tested = was.Tested
+	was := s.FenceDevices[host]
+	if before, err := was.Open(ds.local.OpenSecret); err == nil && fence.IsSame(before, d) {
+		record.Tested, record.Timed = was.Tested, was.Timed
 	}
-
 	return struct{}{}, c.SaveFenceDevice(ctx, s, host, &record)
 }
 
@@ -107,20 +117,24 @@ func (ds *Devices) Delete(ctx context.Context, host string) (struct{}, error) {
 		return struct{}{}, err
 	}
 	if _, exists := s.FenceDevices[host]; !exists {
-		return struct{}{}, api.NotFound("fence device for", host)
+		return struct{}{}, api.NotFound("fence device", "for "+host)
 	}
 	return struct{}{}, c.SaveFenceDevice(ctx, s, host, nil)
 }
 
-// run needs no quorum.
-func (ds *Devices) run(ctx context.Context, record registry.FenceDevice, action fence.Action) (off bool, _ error) {
+// Run runs the agent of a device until ctx ends. It needs no quorum.
+func (ds *Devices) Run(ctx context.Context, record registry.FenceDevice, action fence.Action) (off bool, _ error) {
 	d, err := record.Open(ds.local.OpenSecret)
 	if err != nil {
 		return false, err
 	}
+	return ds.local.System.Fence(ctx, d, action)
+}
+
+func (ds *Devices) isOff(ctx context.Context, d registry.FenceDevice) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, agentTime)
 	defer cancel()
-	return ds.local.System.Fence(ctx, d, action)
+	return ds.Run(ctx, d, fence.Status)
 }
 
 var errWrongServer = errors.New("it says off while the server runs, so it controls another machine: correct it with tandem fence set")
@@ -132,7 +146,7 @@ func (ds *Devices) Rehearse(ctx context.Context, s *registry.Snapshot) {
 	if _, up := s.Alive[partner.Name]; !exists || !up || ds.Found().ID == d.ID && time.Since(ds.rehearsed) < rehearseEvery {
 		return
 	}
-	off, err := ds.run(ctx, d, fence.Status)
+	off, err := ds.isOff(ctx, d)
 	if off {
 		err = errWrongServer
 	}
@@ -151,14 +165,20 @@ func (ds *Devices) answers(ctx context.Context, h client.Node) bool {
 	return ds.peers.AskPeer(ctx, h, peers.PeerTime, "GET", "clock", nil, nil) == nil
 }
 
-// Found returns the outcome of the last rehearsal.
+// Found returns the outcome of the last rehearsal, and what SetOutlook has noted.
 func (ds *Devices) Found() registry.FenceRehearsal {
-	return *cmp.Or(ds.found.Load(), &registry.FenceRehearsal{})
+	found, outlook := *cmp.Or(ds.found.Load(), &registry.FenceRehearsal{}), cmp.Or(ds.outlook.Load(), &registry.FenceRehearsal{})
+	found.Pause, found.TooSlow = outlook.Pause, outlook.TooSlow
+	return found
 }
 
-// armed returns the other server and its device, if that is tested and has passed its last rehearsal.
-func (ds *Devices) armed(s *registry.Snapshot) (client.Node, registry.FenceDevice, bool) {
-	partner, _ := s.Partner(ds.records.Self())
-	d := s.FenceDevices[partner.Name]
-	return partner, d, !d.Tested.IsZero() && ds.Found() == registry.FenceRehearsal{ID: d.ID}
+// SetOutlook notes what the other server's device means for clients.
+func (ds *Devices) SetOutlook(pause time.Duration, tooSlow bool) {
+	ds.outlook.Store(&registry.FenceRehearsal{Pause: pause, TooSlow: tooSlow})
+}
+
+// IsReady reports whether the other server's device is tested, and has passed its last rehearsal.
+func (ds *Devices) IsReady(d registry.FenceDevice) bool {
+	found := ds.Found()
+	return !d.Tested.IsZero() && found.ID == d.ID && found.Trouble == ""
 }

@@ -87,12 +87,15 @@ func TroubleOf(err error, failed bool) string {
 
 // checker holds this host's own checks. Its zero value is ready for use.
 type checker struct {
+	answered sync.Map // when the LAN of each bridge and uplink last has, by device
+
 	mu         sync.Mutex
 	results    map[string]*result        // by subject
 	due        map[string]time.Time      // of each target's next check
 	running    map[string]bool           // targets that are being checked
 	space      map[string]registry.Space // by a store's address
 	recoveries []judge.Recovery          // since takeRecoveries
+	reached    map[string]time.Time      // by the kind of target: when one has last answered
 }
 
 // result is a check, and the failures that have not changed it yet.
@@ -192,6 +195,9 @@ func (k *checker) run(ctx context.Context, key string, t judge.Target, began tim
 		if ctx.Err() == nil {
 			k.note(subject, trouble, began)
 		}
+	}
+	if found.troubles[client.Subject(t.Kind, t.Name)] == "" {
+		k.noteReached(t.Kind, began)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -3,6 +3,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -15,34 +16,45 @@ import (
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/uplink"
+	"tandem/internal/cluster/wiring"
 )
 
-// localChecks are those of this host's own bridges and drives. None of them waits for anything.
+// localChecks are those of this host's own bridges, uplinks and drives. None of them waits for anything.
 type localChecks struct {
 	devices system.Devices
 	lan     uplink.Config
-	disks   string // the directory
-	bridges map[string]system.BridgeWatch
+	disks   string                        // the directory
+	bridges map[string]system.BridgeWatch // by device, also of the uplinks of routed cards
+	wiring  func(netip.Addr) wiring.State
 	drives  canary.Dirs
 }
 
 // run checks what the VMs of a view use.
 func (l *localChecks) run(k *checker, v *judge.View, now time.Time) {
-	for key, w := range l.bridges {
-		if _, used := v.Targets[key]; !used {
-			w.Close()
-			delete(l.bridges, key)
+	looked := map[string]error{}
+	look := func(device string) error {
+		if _, done := looked[device]; !done {
+			looked[device] = l.look(k, v, device, now)
 		}
+		return looked[device]
 	}
 	for key, t := range v.Targets {
 		var err error
 		switch t.Kind {
 		case client.KindBridge:
-			if l.bridges[key] == nil {
-				l.bridges[key] = l.devices.WatchBridge(t.Name, l.lan)
+			err = look(t.Name)
+		case client.KindUplink:
+			ip, _ := netip.ParseAddr(t.Address) // it was one before it was a text
+			switch state := l.wiring(ip); {
+			case state.Trouble != nil:
+				err = state.Trouble
+			case state.Uplink == "": // it is not wired yet
+				continue
+			default:
+				if err = look(state.Uplink); err != nil {
+					err = fmt.Errorf("%s: %w", state.Uplink, err)
+				}
 			}
-			hosts, guests := stationsOf(v)
-			err = l.bridges[key].Look(now, hosts, guests, len(l.bridges))
 		case client.KindDrive:
 			if err = local.CheckDriveMounted(filepath.Dir(l.disks)); err != nil {
 				break
@@ -55,6 +67,44 @@ func (l *localChecks) run(k *checker, v *judge.View, now time.Time) {
 		}
 		k.note(key, TroubleOf(err, err != nil), now)
 	}
+	for device, w := range l.bridges {
+		if _, used := looked[device]; !used {
+			w.Close()
+			delete(l.bridges, device)
+			k.answered.Delete(device)
+		}
+	}
+}
+
+// look returns why a device does not reach its LAN.
+func (l *localChecks) look(k *checker, v *judge.View, device string, now time.Time) error {
+	if l.bridges[device] == nil {
+		l.bridges[device] = l.devices.WatchBridge(device, l.lan)
+	}
+	hosts, guests := stationsOf(v)
+	err := l.bridges[device].Look(now, hosts, guests, len(l.bridges))
+	if k.answered.Store(device, l.bridges[device].Answered()); err == nil {
+		k.noteReached(client.KindBridge, cmp.Or(l.bridges[device].Answered(), now)) // where nothing ever answers, the carrier must do
+	}
+	return err
+}
+
+// UplinkAnswered returns when a machine has last answered through the uplink of a routed address. It is zero if none ever has.
+func (hm *Monitor) UplinkAnswered(ip netip.Addr) (at time.Time, watched bool) {
+	noted, _ := hm.answered.Load(hm.Wiring(ip).Uplink)
+	at, watched = noted.(time.Time)
+	return at, watched
+}
+
+// SetWiring takes what this server has made of each routed address.
+func (hm *Monitor) SetWiring(states map[netip.Addr]wiring.State) { hm.wired.Store(&states) }
+
+// Wiring returns the state of a routed address on this server, which is zero before it is wired.
+func (hm *Monitor) Wiring(ip netip.Addr) wiring.State {
+	if states := hm.wired.Load(); states != nil {
+		return (*states)[ip]
+	}
+	return wiring.State{}
 }
 
 func (l *localChecks) close() {

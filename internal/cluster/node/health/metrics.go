@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"tandem/client"
+	"tandem/internal/cluster/judge"
 )
 
 var (
@@ -95,7 +96,7 @@ func (hm *Monitor) CollectHealth(out chan<- prometheus.Metric) {
 
 // collectAnswers exports the two answers of a VM that should run.
 func collectAnswers(i *client.VMInfo, gauge func(*prometheus.Desc, float64, ...string)) {
-	if !i.Power || i.Off() {
+	if !judge.ShouldRun(i) {
 		return
 	}
 	for d, a := range map[*prometheus.Desc]client.Answer{guestAnswersDesc: i.GuestAnswers, failoverWorksDesc: i.FailoverWorks} {

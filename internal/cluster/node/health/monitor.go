@@ -7,7 +7,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,6 +25,7 @@ import (
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/control"
 )
 
@@ -44,8 +47,10 @@ type Monitor struct {
 	read atomic.Pointer[time.Time]     // when it last could
 	own  atomic.Pointer[Own]
 
+	order  atomic.Pointer[registry.FenceOrder]
 	lossy  atomic.Pointer[map[string]bool] // see registry.Report
 	narrow atomic.Pointer[map[string]bool]
+	wired  atomic.Pointer[map[netip.Addr]wiring.State]
 }
 
 // NewMonitor connects a Monitor to the parts that it uses.
@@ -56,7 +61,7 @@ func NewMonitor(lh *local.Host, rc *records.Records) *Monitor {
 // Report is what this host publishes in its Alive record.
 func (hm *Monitor) Report() *registry.Report {
 	own := hm.evidence()
-	r := &registry.Report{Checks: hm.Checks(), Reflects: own.Reflects, Proves: true, Stores: hm.storeSpace()}
+	r := &registry.Report{Checks: hm.Checks(), Reflects: own.Reflects, Proves: true, Stores: hm.storeSpace(), Order: hm.FenceOrder(), Split: hm.records.Split().Split}
 	if len(own.Evidence) > 0 {
 		r.Evidence, r.Checked = own.Evidence, own.At.UTC()
 	}
@@ -114,7 +119,7 @@ func (hm *Monitor) Voters() []string { return slices.Sorted(maps.Keys(hm.records
 func (hm *Monitor) Components() []client.Component {
 	v := hm.View.Load()
 	switch {
-	case v == nil:
+	case v == nil, errors.Is(hm.records.Obstacle(), records.ErrRemoved):
 		return nil
 	case hm.records.Trouble() == nil && hm.records.Client() != nil:
 		return v.Components
@@ -147,13 +152,15 @@ func (hm *Monitor) IsStarting() bool {
 func (hm *Monitor) Conditions(trouble string) client.Conditions {
 	v := cmp.Or(hm.View.Load(), &judge.View{})
 	switch {
+	case errors.Is(hm.records.Obstacle(), records.ErrRemoved):
+		return condition.List("", []condition.Finding{{Kind: condition.Removed, Summary: "this host was removed from the cluster"}})
 	case hm.IsStarting():
 		return condition.List("", []condition.Finding{{Kind: condition.DaemonStarting, Summary: "this host's daemon has just started"}})
 	case trouble == "":
 		return append(client.Conditions{}, v.Conditions...)
 	}
 	quorum := condition.Finding{Kind: condition.NoQuorum, Summary: "etcd is down", Evidence: trouble, Component: client.KindEtcd}
-	list := condition.List("", append(judge.ComponentRule(hm.Components()), quorum))
+	list := condition.List("", slices.Concat(judge.ComponentRule(hm.Components()), judge.OrderRule(hm.records.Self(), hm.FenceOrder()), judge.SplitRule(hm.Report()), []condition.Finding{quorum}))
 	v.Noted.Apply(list, time.Now())
 	if read := hm.read.Load(); read != nil {
 		list[0].Since = *read
@@ -169,7 +176,7 @@ func (hm *Monitor) ProtectedHere(vm string, status control.Status) bool {
 
 // NewChecks returns the pass that starts a server's checks, and what releases their sockets after the last pass.
 func (hm *Monitor) NewChecks() (pass func(context.Context), end func()) {
-	own := &localChecks{devices: hm.local.System, lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]system.BridgeWatch{}}
+	own := &localChecks{devices: hm.local.System, lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]system.BridgeWatch{}, wiring: hm.Wiring}
 	return func(ctx context.Context) {
 		if v := hm.View.Load(); v != nil {
 			hm.start(ctx, &hm.local.WaitGroup, v.Targets, v.Nodes, time.Now())

@@ -9,8 +9,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
 )
 
 // Own is the evidence that this host has collected (package evidence).
@@ -19,6 +17,7 @@ type Own struct {
 	At       time.Time
 	Reflects bool     // see registry.Report
 	Heard    []string // the machines that have just answered a test frame
+	Served   []string // the VMs that have no copy on this host, and answer at their addresses while it has no quorum
 }
 
 // SetEvidence replaces this host's evidence.
@@ -56,20 +55,20 @@ func (hm *Monitor) StillRunning(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(name string) bool { return !slices.Contains(heard, name) })
 }
 
-// LacksLAN reports whether this host has bridges for VMs, and none of them reaches its LAN.
+// ServedElsewhere returns Own.Served.
+func (hm *Monitor) ServedElsewhere() []string { return hm.evidence().Served }
+
+// LacksLAN reports whether this host has bridges or uplinks for VMs, and none of them reaches its LAN.
 func (hm *Monitor) LacksLAN() bool {
-	bridges := slices.DeleteFunc(hm.Checks(), func(c registry.Check) bool { return client.KindOf(c.Subject) != client.KindBridge })
+	bridges := slices.DeleteFunc(hm.Checks(), func(c registry.Check) bool { return !client.LeadsToLAN(client.KindOf(c.Subject)) })
 	return len(bridges) > 0 && !slices.ContainsFunc(bridges, func(c registry.Check) bool { return c.Trouble == "" })
 }
 
-// CutOffSince returns when one of a VM's bridges on this host has last reached its LAN. It is zero while all of them do.
+// CutOffSince returns when one of a VM's bridges or uplinks on this host has last reached its LAN. It is zero while all of them do.
 func (hm *Monitor) CutOffSince(s client.Spec) time.Time {
+	targets := judge.TargetsOf([]client.VM{{Spec: s}})
 	for _, c := range hm.Checks() {
-		uses := func(card site.Card) bool {
-			bridge, has := card.Bridge()
-			return has && c.Subject == client.Subject(client.KindBridge, bridge)
-		}
-		if c.Trouble != "" && slices.ContainsFunc(vmspec.Cards(s), uses) {
+		if t, used := targets[c.Subject]; used && c.Trouble != "" && client.LeadsToLAN(t.Kind) {
 			return c.Since.Add(-hm.local.LAN.Timeout)
 		}
 	}

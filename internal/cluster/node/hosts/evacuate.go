@@ -6,9 +6,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
@@ -45,9 +47,11 @@ func (w *evacuating) phase(name, doing string, left func(context.Context, *tasks
 }
 
 func (w *evacuating) vmsLeft(_ context.Context, _ *tasks.Run, s *registry.Snapshot) (n int, _ error) {
+	through := judge.AddressesThrough(s, w.Host, time.Now())
 	for _, v := range s.VMs {
 		in := observe.InstanceOf(s, v)
-		if slices.ContainsFunc(in.Copies(), func(c cluster.Copy) bool { return c.Host == w.Host && observe.MayRun(s, c) }) {
+		if slices.ContainsFunc(in.Copies(), func(c cluster.Copy) bool { return c.Host == w.Host && observe.MayRun(s, c) }) ||
+			slices.ContainsFunc(through, func(a client.RoutedAddress) bool { return a.VM == v.Name }) {
 			n++
 		}
 	}

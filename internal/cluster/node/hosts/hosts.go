@@ -4,6 +4,7 @@
 package hosts
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,14 +31,15 @@ import (
 type Hosts struct {
 	records  *records.Records
 	peers    *peers.Peers
+	member   *member.Member
 	rotation *member.Rotation
 	catalog  *snapshots.Catalog
 	tasks    *tasks.Runner
 }
 
 // NewHosts connects a Hosts to the parts that it uses.
-func NewHosts(rc *records.Records, ps *peers.Peers, rotation *member.Rotation, catalog *snapshots.Catalog, rn *tasks.Runner) *Hosts {
-	hs := &Hosts{records: rc, peers: ps, rotation: rotation, catalog: catalog, tasks: rn}
+func NewHosts(rc *records.Records, ps *peers.Peers, mb *member.Member, rotation *member.Rotation, catalog *snapshots.Catalog, rn *tasks.Runner) *Hosts {
+	hs := &Hosts{records: rc, peers: ps, member: mb, rotation: rotation, catalog: catalog, tasks: rn}
 	rn.Register(client.TaskEvacuate, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &evacuating{hosts: hs} }})
 	return hs
 }
@@ -52,6 +54,11 @@ func (hs *Hosts) Remove(ctx context.Context, name string, query url.Values) (str
 	c, s, err := hs.records.Load(ctx)
 	if err != nil {
 		return struct{}{}, err
+	}
+	if _, isMember := s.Node(name); !isMember {
+		if found, err := hs.member.ForgetOld(ctx, c, s, name); found {
+			return struct{}{}, err
+		}
 	}
 	_, up := s.Alive[name]
 	switch {
@@ -174,6 +181,17 @@ func (hs *Hosts) removeMember(ctx context.Context, id uint64) error {
 	})
 }
 
+// CheckSilent refuses to declare a machine dead that is unknown, or still reports.
+func CheckSilent(s *registry.Snapshot, name string) error {
+	if _, known := s.Node(name); !known {
+		return api.NotFound("node", name)
+	}
+	if _, up := s.Alive[name]; up {
+		return api.Refuse("%s is still responding, so it cannot be declared dead", name)
+	}
+	return nil
+}
+
 // Change evacuates or cordons a host, or marks it as dead.
 func (hs *Hosts) Change(ctx context.Context, name string, q client.NodeChange) (client.Node, error) {
 	c, s, err := hs.records.Load(ctx)
@@ -200,10 +218,10 @@ func (hs *Hosts) Change(ctx context.Context, name string, q client.NodeChange) (
 			return client.Node{}, err
 		}
 		h.Dead = ""
-		if _, up := s.Alive[name]; *q.Dead && up {
-			return client.Node{}, api.Refuse("%s is still responding, so it cannot be declared dead", name)
-		}
 		if *q.Dead {
+			if err := cmp.Or(CheckSilent(s, name), hs.member.CheckDead(name, q.AcceptRisk)); err != nil {
+				return client.Node{}, err
+			}
 			h.Dead = "confirmed at " + time.Now().UTC().Format(time.RFC3339)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -43,6 +44,27 @@ func TestAccountOpen(t *testing.T) {
 		f.Close()
 		if (err == nil) != (c.ok && a.passes(os.TempDir()) == nil) {
 			t.Errorf("directory %v, file %v: %v", c.dir, c.file, err)
+		}
+	}
+}
+
+// A VM gets the disks that root has copied, but no file that has another name elsewhere.
+func TestTakeDisks(t *testing.T) {
+	a, err := findAccount("nobody", true)
+	if err != nil || os.Geteuid() != 0 {
+		t.Skip("this needs root, and the user nobody: ", err)
+	}
+	dir, secret := t.TempDir(), filepath.Join(t.TempDir(), "secret")
+	disk, link := filepath.Join(dir, "0123456789ab.raw"), filepath.Join(dir, "0123456789ab.raw.sums")
+	if err := errors.Join(os.WriteFile(disk, nil, 0o600), os.WriteFile(secret, nil, 0o600), os.Link(secret, link)); err != nil {
+		t.Fatal(err)
+	}
+	if err := a.TakeDisks(dir); err == nil || !strings.Contains(err.Error(), "chown") {
+		t.Errorf("with a hard link: %v", err)
+	}
+	for path, want := range map[string]uint32{disk: a.Uid, secret: 0} {
+		if st, err := os.Stat(path); err != nil || ownerID(st) != want {
+			t.Errorf("%s does not belong to the user %d: %v", path, want, err)
 		}
 	}
 }

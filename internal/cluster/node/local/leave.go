@@ -22,6 +22,9 @@ const DoubtsFile = "doubts.json"
 // OwnLedgerFile holds the targets of notifications, and what this host has told while it could not use etcd.
 const OwnLedgerFile = "notifications.json"
 
+// DumpFile holds a server's copy of the records, for when etcd can't give them.
+const DumpFile = "records.json"
+
 const (
 	LeavingFile = "leaving" // in STATE: the next run sets the membership aside
 	leftDir     = "left"    // in STATE: the last membership
@@ -36,7 +39,7 @@ func (lh *Host) FinishLeaving() error {
 	if err := os.MkdirAll(filepath.Join(state, leftDir), 0o700); err != nil {
 		return err
 	}
-	for _, name := range []string{SettingsFile, PKIDir, EtcdDir, EtcdFile, GuardFile, DoubtsFile, PeersFile, OwnLedgerFile} {
+	for _, name := range []string{SettingsFile, PKIDir, EtcdDir, EtcdFile, GuardFile, DoubtsFile, PeersFile, OwnLedgerFile, DumpFile} {
 		from, to := filepath.Join(state, name), filepath.Join(state, leftDir, filepath.Base(name))
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue

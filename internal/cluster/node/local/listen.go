@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -26,9 +27,9 @@ func (s *Settings) ports() []string {
 // ErrNoAddress says that an address is not configured on this host.
 var ErrNoAddress = errors.New("is not an address of this host")
 
-// AwaitPorts waits until the ports of some settings can be opened.
-func (lh *Host) AwaitPorts(ctx context.Context, s *Settings) error {
-	for _, addr := range s.ports() {
+// AwaitPorts waits until the ports of some settings can be opened, apart from those that this daemon has open.
+func (lh *Host) AwaitPorts(ctx context.Context, s *Settings, own ...string) error {
+	for _, addr := range slices.DeleteFunc(s.ports(), func(addr string) bool { return slices.Contains(own, addr) }) {
 		l, err := lh.Listen(ctx, addr)
 		if errors.Is(err, syscall.EADDRNOTAVAIL) {
 			return Lacks(s.Address)

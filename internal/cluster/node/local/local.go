@@ -114,6 +114,7 @@ type Options struct {
 	Log          *slog.Logger
 
 	SecondAddress netip.Addr // of this host, on another network between the hosts
+	AddressAgents string     // the directory of the programs that may move routed addresses
 
 	// A simulation sets these two. By default they are the real ones.
 	System   system.System

@@ -115,6 +115,13 @@ func EtcdURLOf(server client.Node) (url string, known bool) {
 	return (&Settings{Address: host, Port: p - 2}).ClientURL(), err == nil
 }
 
+// PeerURLOf returns the PeerURL that belongs to a ClientURL.
+func PeerURLOf(clientURL string) string {
+	host, port, _ := net.SplitHostPort(strings.TrimPrefix(clientURL, "https://"))
+	p, _ := strconv.Atoi(port) // without one, nobody answers there
+	return (&Settings{Address: host, Port: p}).PeerURL()
+}
+
 // Peers are where other daemons serve each other, by etcd's addresses: all know no more
 // before etcd answers.
 func (s *Settings) Peers() (list []string) {

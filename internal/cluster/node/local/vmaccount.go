@@ -4,6 +4,7 @@ package local
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/base/sandbox"
+	"tandem/internal/host/site"
 )
 
 // AccountFor returns the account of a VM's replica: a user ID of its own, with the groups of the shared account. The ID
@@ -58,6 +60,36 @@ func (a *Account) Take(path string) error {
 		}
 	}
 	return err
+}
+
+// TakeDisks is Take for a VM's replicated disks. It also takes root's files, because root owns those that it has copied to
+// a new drive. A file that has a second name may be anything of root's, so the operator has to hand that over.
+func (a *Account) TakeDisks(path string) error {
+	if err := a.Take(path); err != nil || a == nil {
+		return err
+	}
+	files, err := os.ReadDir(path)
+	for _, file := range files {
+		if file.Type().IsRegular() && site.IsDiskFile(file.Name()) {
+			err = errors.Join(err, a.takeFromRoot(filepath.Join(path, file.Name())))
+		}
+	}
+	return err
+}
+
+func (a *Account) takeFromRoot(path string) error {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil // it is gone, or has become a link
+	}
+	defer f.Close()
+	switch st, err := f.Stat(); {
+	case err != nil || !st.Mode().IsRegular() || ownerID(st) != 0:
+		return err
+	case st.Sys().(*syscall.Stat_t).Nlink > 1:
+		return fmt.Errorf("%s belongs to root and has a second name, so the VM can't use it: if it is the VM's file, run chown %d %[1]s", path, a.Uid)
+	}
+	return f.Chown(int(a.Uid), int(a.Gid))
 }
 
 // CanUse reports whether the account has some access to a file, such as unix.R_OK.

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -17,7 +18,9 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
@@ -29,12 +32,13 @@ type Admitter struct {
 	records    *records.Records
 	peers      *peers.Peers
 	keys       *Keys
+	keyring    *keyring.Keyring
 	servePeers func(*http.ServeMux)
 }
 
 // NewAdmitter connects an Admitter to the parts that it uses.
-func NewAdmitter(lh *local.Host, rc *records.Records, ps *peers.Peers, keys *Keys, servePeers func(*http.ServeMux)) *Admitter {
-	return &Admitter{local: lh, records: rc, peers: ps, keys: keys, servePeers: servePeers}
+func NewAdmitter(lh *local.Host, rc *records.Records, ps *peers.Peers, keys *Keys, ring *keyring.Keyring, servePeers func(*http.ServeMux)) *Admitter {
+	return &Admitter{local: lh, records: rc, peers: ps, keys: keys, keyring: ring, servePeers: servePeers}
 }
 
 // NewToken lets hosts join for a day.
@@ -60,8 +64,11 @@ func (ad *Admitter) NewToken(ctx context.Context) (string, error) {
 }
 
 // joinTLS presents this host's newest certificate and its CA. It asks for the client's certificate, by whose key a member is
-// recognized.
-func (ad *Admitter) joinTLS(*tls.ClientHelloInfo) (*tls.Config, error) {
+// recognized. A machine that asks for this one's own key gets that instead.
+func (ad *Admitter) joinTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	if hello.ServerName == keyring.ServerName {
+		return ad.keyring.TLS()
+	}
 	pair, err := tls.LoadX509KeyPair(ad.local.PKI(local.HostPair+".pem"), ad.local.PKI(local.HostPair+".key"))
 	if err != nil {
 		return nil, err
@@ -78,15 +85,22 @@ func (ad *Admitter) joinTLS(*tls.ClientHelloInfo) (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequestClientCert}, nil
 }
 
-// ServeJoins admits hosts that know the secret of a join token, until ctx ends.
-func (ad *Admitter) ServeJoins(ctx context.Context) {
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+client.JoinPath, ad.admit)
-	ad.servePeers(mux)
-	srv := &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, ErrorLog: nil,
+// ServeJoins admits hosts that know the secret of a join token, and serves the other daemons, until ctx ends.
+func (ad *Admitter) ServeJoins(ctx context.Context, addr string, serveMachines func(*http.ServeMux)) {
+	mux, connected := http.NewServeMux(), http.NewServeMux()
+	serveMachines(mux)
+	connected.HandleFunc("POST "+client.JoinPath, ad.admit)
+	ad.servePeers(connected)
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if _, err := ad.records.Connected(); err != nil {
+			api.Tell(w, errors.New("this host's daemon is not connected to etcd: try again in a moment"))
+			return
+		}
+		connected.ServeHTTP(w, r)
+	})
+	srv := &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(ad.local.Log.Handler(), slog.LevelDebug),
 		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){}, // HTTP/1.1 only, which can be upgraded
 		TLSConfig:    &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: ad.joinTLS}}
-	addr := ad.records.Settings().JoinAddr()
 	ad.local.Go(func() {
 		ln, err := ad.local.Listen(ctx, addr)
 		if err != nil {
@@ -144,7 +158,7 @@ func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admiss
 	if _, is := s.Node(q.Name); is {
 		return a, fmt.Errorf("there is a node %s already: choose another name, or run tandem cluster remove %s first", q.Name, q.Name)
 	}
-	if q.Release < client.Release09 && sealsSecrets(s.Trust) {
+	if q.Release < client.Release09 && s.Trust.SealsSecrets() {
 		return a, fmt.Errorf("this cluster encrypts its secrets, which needs release %v or later: upgrade %s, and join again", client.Release09, q.Name)
 	}
 	if a, err = ad.keys.issue(s.Trust, q.Request, q.Name, q.Address, q.Witness); err != nil {

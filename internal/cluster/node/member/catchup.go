@@ -13,13 +13,14 @@ import (
 
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/registry"
 )
 
 // catchUp gets this host what it has missed while it was silent. It is told if another host
-// has answered, or there is none.
+// has answered, or there is none. It asks only the hosts that no roll call reaches, and needs one of them to have a quorum.
 func (ks *Keys) catchUp(ctx context.Context, set *local.Settings) (told bool, err error) {
 	ks.renewing.Lock()
 	defer ks.renewing.Unlock()
@@ -30,7 +31,9 @@ func (ks *Keys) catchUp(ctx context.Context, set *local.Settings) (told bool, er
 	t := registry.Trust{CA: is.CA, Vouched: certs.Encode(is.Chain[1:]...)}
 	others := []string{}
 	if set.Embedded { // else etcd is reached without our own certificates, and tells of them
-		others = set.Peers()
+		others = slices.DeleteFunc(set.Peers(), func(addr string) bool {
+			return !set.NoMember && slices.ContainsFunc(ks.keyring.State().Machines, func(m keyring.Machine) bool { return m.Join == addr && !m.Older })
+		})
 	}
 	now, err := peers.AskAny(ctx, ks.peers, others, "GET", "trust", nil, func(t registry.Trust) bool { return follows(t, is.CA) })
 	told = err == nil || len(others) == 0

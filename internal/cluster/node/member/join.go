@@ -25,6 +25,7 @@ import (
 	"tandem/internal/base/seal"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
 )
@@ -54,6 +55,10 @@ func (mb *Member) Init(ctx context.Context, r client.InitRequest) (token string,
 	}
 	err = mb.becomeMember(s, func() error {
 		if err := mb.checkAddress(ctx, s); err != nil {
+			return err
+		}
+		// The machines of its last cluster will know this host, if it recovers that.
+		if err := mb.keyring.Change(func(k *keyring.State) { *k = keyring.State{Seed: k.Seed, Machines: k.Machines} }); err != nil {
 			return err
 		}
 		ca, sealKey, err := mb.keys.newStrictCA("tandem cluster " + s.Cluster)
@@ -132,6 +137,10 @@ func (mb *Member) becomeMember(s *local.Settings, f func() error) error {
 	if err != nil {
 		mb.records.SetSettings(nil)
 	}
+	if err != nil && mb.stopPort != nil {
+		mb.stopPort()
+		mb.stopPort = nil
+	}
 	return err
 }
 
@@ -147,6 +156,7 @@ func (mb *Member) register(ctx context.Context) error {
 			return err
 		}
 		rec := mb.records.Settings().Record()
+		rec.MachineKey = mb.keyring.Public()
 		if is, err := mb.peers.Identity(); err == nil {
 			rec.Certificate.Key = certs.KeyID(is.Leaf) // the rest follows: see tend
 		}
@@ -243,6 +253,9 @@ func (mb *Member) Join(ctx context.Context, r client.JoinRequest) error {
 		if err := mb.keys.save(s, a, key); err != nil {
 			return err
 		}
+		if err := mb.keyring.Reset(); err != nil {
+			return err
+		}
 		// From here on the member may take part: a crash must not forget that.
 		s.Joining = true
 		if err := s.Save(mb.local.State); err != nil {
@@ -290,6 +303,9 @@ func (mb *Member) ask(ctx context.Context, t client.JoinToken, r admissionReques
 		switch {
 		case err != nil:
 			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+			continue
+		case resp.StatusCode == http.StatusServiceUnavailable:
+			errs, a = append(errs, fmt.Errorf("%s: %s", addr, a.Error)), admission{}
 			continue
 		case a.Error != "":
 			return a, fmt.Errorf("%s refused the join: %s", addr, a.Error)
@@ -347,5 +363,5 @@ func (mb *Member) ConfirmRollback(ctx context.Context) (struct{}, error) {
 	if err != nil {
 		return struct{}{}, err
 	}
-	return struct{}{}, confirmRecords(ctx, c)
+	return struct{}{}, mb.beginHistory(ctx, c, byOperator)
 }

@@ -16,6 +16,7 @@ import (
 
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
@@ -27,14 +28,15 @@ type Keys struct {
 	local   *local.Host
 	records *records.Records
 	peers   *peers.Peers
+	keyring *keyring.Keyring
 
 	renewing sync.Mutex // one goroutine at a time replaces our certificate and its key
 	sharing  sync.Mutex // one at a time writes the copies for replicas
 }
 
 // NewKeys connects a Keys to the parts that it uses.
-func NewKeys(lh *local.Host, rc *records.Records, ps *peers.Peers) *Keys {
-	return &Keys{local: lh, records: rc, peers: ps}
+func NewKeys(lh *local.Host, rc *records.Records, ps *peers.Peers, ring *keyring.Keyring) *Keys {
+	return &Keys{local: lh, records: rc, peers: ps, keyring: ring}
 }
 
 // authority returns the CA that issues certificates, if this host has its key.

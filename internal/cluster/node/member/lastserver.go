@@ -5,17 +5,18 @@ package member
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"net/http"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/atomicfile"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
@@ -23,14 +24,15 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/split"
+	"tandem/internal/host/control"
 )
 
-// A server that has lost etcd's majority continues alone once an operator confirms that the other
-// machines are off. Its member restarts as the only voter, and the copies that wait for a claim get it.
+// A server that has lost etcd's majority continues alone once an operator confirms that the other machines are off, or a
+// fence device does. It becomes the only voter, and the copies that wait for a claim get it. This begins a new history,
+// which the others join when they return (package split).
 //
-// The others are removed from etcd by that. A removed member stops as soon as it reaches this one,
-// and its daemon then joins again with no data (member.go). The cluster's generation is raised, so
-// a host that has seen the survivor never believes the old members again.
+// Its records may lack what the others did last. So its idle disks count as stale until the others have compared theirs.
 
 const (
 	// confirmationLife is how long an operator's word counts while other machines are still to be confirmed.
@@ -39,25 +41,40 @@ const (
 	aloneTime = time.Minute
 )
 
+// cause says why a history begins.
+type cause uint8
+
+const (
+	byOperator cause = iota // or by a fence device
+	byItself                // the other voters have lost their logs
+	onDemand                // one of two servers needs to stop or start a VM that the other can't be running
+)
+
 // survivor passes an operator's decision to the goroutine that starts this host's member.
 type survivor struct {
 	asking    sync.Mutex           // one request at a time
 	confirmed map[string]time.Time // by machine; guarded by asking
+	accepted  map[string]time.Time // the same for a cluster with a quorum, which only CheckDead uses
+	unused    sync.Map             // by VM: the epoch and owner of a reservation that a fenced server has not used
+	attempts  sync.Map             // by VM: the claim that a copy was waiting for at the last fork
 
 	mu     sync.Mutex
 	member etcd.Embedded // the latest, which may still be waiting for a quorum
+	since  time.Time     // when that was started
 	order  *aloneOrder   // that no start has taken yet
 }
 
 type aloneOrder struct {
-	off  []string
-	done chan error
+	off      []string
+	cause    cause
+	fromDump bool // the member has no vote or no log, so a new one replaces it
+	done     chan error
 }
 
 // started notes a member that has just been started.
 func (s *survivor) started(member etcd.Embedded) {
 	s.mu.Lock()
-	s.member = member
+	s.member, s.since = member, time.Now()
 	missed := s.order != nil
 	s.mu.Unlock()
 	if missed {
@@ -69,6 +86,22 @@ func (s *survivor) latest() etcd.Embedded {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.member
+}
+
+// runningSince returns the member, or nil if it has stopped.
+func (s *survivor) runningSince() (etcd.Embedded, time.Time) {
+	s.mu.Lock()
+	member, since := s.member, s.since
+	s.mu.Unlock()
+	if member == nil || member.Failed() != nil {
+		return nil, since
+	}
+	return member, since
+}
+
+func (s *survivor) running() etcd.Embedded {
+	member, _ := s.runningSince()
+	return member
 }
 
 func (s *survivor) members() []etcd.Member {
@@ -87,14 +120,15 @@ func (s *survivor) take() (order *aloneOrder) {
 }
 
 // restartAlone stops the member, which the daemon then starts again, and waits for the outcome.
-func (s *survivor) restartAlone(off []string) error {
-	order := &aloneOrder{off, make(chan error, 1)}
+func (s *survivor) restartAlone(order *aloneOrder) error {
 	s.mu.Lock()
 	s.order = order
 	member := s.member
 	s.mu.Unlock()
 	defer s.take()
-	member.Interrupt()
+	if member != nil {
+		member.Interrupt()
+	}
 	select {
 	case err := <-order.done:
 		return err
@@ -120,101 +154,151 @@ func (s *survivor) confirm(names []string, now time.Time) (off []string) {
 	return off
 }
 
+// withdraw ends the confirmations for machines that have been heard since.
+func (s *survivor) withdraw(heard []string) {
+	if s.asking.TryLock() { // otherwise that request hears them too
+		defer s.asking.Unlock()
+		maps.DeleteFunc(s.confirmed, func(name string, _ time.Time) bool { return slices.Contains(heard, name) })
+	}
+}
+
 // ContinueAlone lets this server continue without a quorum, once an operator has confirmed that the other machines are off.
 func (mb *Member) ContinueAlone(ctx context.Context, q client.ContinueRequest) (client.Continued, error) {
 	s := &mb.survivor
 	s.asking.Lock()
 	defer s.asking.Unlock()
-	list := s.members()
-	if c, _, err := mb.records.Load(ctx); list == nil || c != nil && !records.Silent(err) {
-		s.confirmed = nil
-		return client.Continued{Quorum: true}, mb.checkOverruling(q)
-	}
-	if mb.local.Witness {
-		return client.Continued{}, api.Refuse("etcd has no quorum, and a witness cannot continue alone: run this command on the last server")
-	}
-	for _, name := range q.Off {
-		if name == mb.records.Self() {
-			return client.Continued{}, api.Refuse("%s is this host: name the machines that are off", name)
-		}
-		if name == "" || !slices.ContainsFunc(list, func(m etcd.Member) bool { return m.Name == name }) {
-			return client.Continued{}, api.Refuse("etcd has no quorum, and no member named %q: name the machines that are off", name)
-		}
-	}
-	off := append(s.confirm(nil, time.Now()), q.Off...)
-	verdict, names := cluster.MayContinue(mb.records.Self(), mb.hearMembers(ctx, list, off))
-	if verdict == cluster.AloneNeedless {
-		s.confirmed = nil
-		return client.Continued{Quorum: true}, mb.checkOverruling(q)
-	}
-	if err := aloneRefusal(verdict, names); err != nil {
+	p, err := mb.assess(ctx, q.Off)
+	if err != nil {
 		s.confirmed = nil
 		return client.Continued{}, err
 	}
-	if err := cmp.Or(mb.checkSilentOnLAN(off), mb.checkOverruling(q)); err != nil {
-		s.confirmed = nil
-		return client.Continued{}, err
+	if p.Risk != "" && !q.AcceptRisk {
+		return client.Continued{}, RiskError(p.Risk)
 	}
-	if !q.AcceptRisk {
-		return client.Continued{}, api.Failf(http.StatusConflict, "etcd has no quorum, and %s can continue alone only if every machine that it cannot reach is really off. "+
-			"Otherwise VMs run twice, and the other side's writes are lost. Check that, then add --yes", mb.records.Self())
+	if p.Quorum {
+		s.confirmed, s.accepted = nil, map[string]time.Time{}
+		for _, name := range q.Off {
+			if q.AcceptRisk {
+				s.accepted[name] = time.Now()
+			}
+		}
+		return client.Continued{Quorum: true}, mb.overtake(ctx, q.AcceptRisk)
 	}
-	if off = s.confirm(q.Off, time.Now()); verdict == cluster.AloneUnconfirmed {
-		return client.Continued{Unconfirmed: names}, nil
+	off := s.confirm(q.Off, time.Now())
+	if len(p.Unconfirmed) > 0 {
+		return client.Continued{Unconfirmed: p.Unconfirmed}, nil
 	}
 	s.confirmed = nil
-	if err := mb.becomeOnlyVoter(off); err != nil {
+	if err := mb.becomeOnlyVoter(off, byOperator); err != nil {
 		return client.Continued{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, local.FindTime)
-	defer cancel()
-	var answer client.Continued
-	_ = mb.records.Retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error { // also for the operator's next command
-		if _, up := s.Alive[mb.records.Self()]; !up {
-			return etcd.ErrChanged
-		}
-		answer.Stale = mb.doubtedCopies(s)
-		return nil
-	})
-	return answer, nil
+	return client.Continued{Stale: mb.doubtedCopies(mb.awaitOwnReport(ctx))}, nil
 }
 
-func (mb *Member) checkSilentOnLAN(off []string) error {
-	if running := mb.health.StillRunning(off); len(running) > 0 {
-		return api.Refuse("%s is not off, because it answers on the LAN: repair the network between the machines, or switch it off", running[0])
-	}
-	return nil
+// awaitOwnReport returns the records once this server is up in them, which the operator's next command needs.
+func (mb *Member) awaitOwnReport(ctx context.Context) *registry.Snapshot {
+	mb.records.AwaitFor(ctx, local.FindTime, func(s *registry.Snapshot) bool { _, up := s.Alive[mb.records.Self()]; return up })
+	return mb.records.Last()
 }
 
-// checkOverruling tells an operator what it risks to take the tie-breaker from a server.
-func (mb *Member) checkOverruling(q client.ContinueRequest) error {
-	s := mb.records.Newest()
-	vms := s.ReservedBy(q.Off...)
-	if len(vms) == 0 {
+// overtake begins a history on a server that has a quorum, but has heard from a witness that another server has gone on without it.
+func (mb *Member) overtake(ctx context.Context, accepted bool) error {
+	if !accepted || mb.records.Split().Behind == "" {
 		return nil
 	}
-	if err := mb.checkSilentOnLAN(q.Off); err != nil || q.AcceptRisk {
+	c, err := mb.records.Connected()
+	if err == nil {
+		err = mb.local.OnDrive(func() error { return mb.doubtIdleDisks(byOperator) })
+	}
+	if err != nil {
 		return err
 	}
-	return api.Failf(http.StatusConflict, "%s holds the tie-breaker for %s. If it was only cut off at first, it has continued alone, and the writes since then are lost. "+
-		"If it is still on, VMs run twice. Check that it is really off, then add --yes", s.Claims[vms[0]].Node, strings.Join(vms, ", "))
+	return mb.beginHistory(ctx, c, byOperator)
 }
 
-func (mb *Member) becomeOnlyVoter(off []string) error {
-	if err := mb.local.OnDrive(mb.doubtIdleDisks); err != nil {
-		return api.Refuse("this host can't continue alone, because it can't mark the disks that may be old: %v", err)
+// BranchOff begins a history if this server is the only voter. It is for an operator who continues from records that were
+// put back. Their quorum proves nothing, because another server may have become the only voter later in the same history.
+func (mb *Member) BranchOff(ctx context.Context) error {
+	if self := mb.standing(); !self.IsOnlyVoter() {
+		return nil
 	}
-	return mb.survivor.restartAlone(off)
+	c, err := mb.records.Connected()
+	if err != nil {
+		return err
+	}
+	return mb.beginHistory(ctx, c, byOperator)
+}
+
+// newOrder prepares this host for becoming the only voter.
+func (mb *Member) newOrder(off []string, why cause) (*aloneOrder, error) {
+	self := mb.standing()
+	order := &aloneOrder{off: off, cause: why, done: make(chan error, 1)}
+	order.fromDump = !slices.ContainsFunc(self.Voters(), func(s split.Seat) bool { return s.ID == self.Member })
+	if _, err := mb.saveDump(); order.fromDump && (err != nil || mb.loadDump() == nil) {
+		return nil, cmp.Or(err, errNoRecords)
+	}
+	if err := mb.local.OnDrive(func() error { return mb.doubtIdleDisks(why) }); err != nil {
+		return nil, api.Refuse("this host can't continue alone, because it can't mark the disks that may be old: %v", err)
+	}
+	return order, nil
+}
+
+var errNoRecords = api.Refuse("this host has never received the cluster's records: bring another server back, or run 'tandem cluster leave --yes', " +
+	"tandem cluster init and tandem cluster recover here")
+
+func (mb *Member) becomeOnlyVoter(off []string, why cause) error {
+	order, err := mb.newOrder(off, why)
+	if err != nil {
+		return err
+	}
+	return mb.survivor.restartAlone(order)
+}
+
+// succeedVoters carries out split.Continue while the member runs.
+func (mb *Member) succeedVoters() error {
+	if !mb.survivor.asking.TryLock() { // an operator is at it
+		return nil
+	}
+	defer mb.survivor.asking.Unlock()
+	return mb.becomeOnlyVoter(nil, byItself)
+}
+
+// TakeOverRecords makes one of two servers the only voter, so that a VM can be stopped or started while the other is lost.
+// It does nothing unless this server has the VM's claim, and has been up since it last saw that. The other server can't
+// claim anything without this one's vote, so it can't be running the VM. It is not declared dead, and its own VMs wait for it.
+func (mb *Member) TakeOverRecords(ctx context.Context, vm string) error {
+	mb.survivor.asking.Lock()
+	defer mb.survivor.asking.Unlock()
+	s, self := mb.records.Last(), mb.records.Self()
+	p, _ := mb.table.ReplicaOf(vm)
+	wasUp := mb.records.Seen() != nil || p.Token == s.Claims[vm].Owner
+	if len(s.Nodes) != 2 || len(s.Servers()) != 2 || s.Claims[vm].Node != self || !wasUp || mb.hasQuorum(ctx) {
+		return nil
+	}
+	members := mb.hearMembers(ctx, nil, "")
+	if verdict, _ := cluster.MayContinue(self, members); verdict != cluster.AloneUnconfirmed || slices.ContainsFunc(members, func(m cluster.Member) bool { return !m.Votes }) {
+		return nil
+	}
+	if err := mb.becomeOnlyVoter(nil, onDemand); err != nil {
+		return err
+	}
+	mb.awaitOwnReport(ctx)
+	return nil
 }
 
 // ContinueWithout is ContinueAlone for one of two servers that has fenced the other. A silent witness needs no proof, because it runs no VMs.
 func (mb *Member) ContinueWithout(ctx context.Context, fenced string) error {
 	mb.survivor.asking.Lock()
 	defer mb.survivor.asking.Unlock()
-	off := []string{fenced}
-	switch verdict, names := cluster.MayContinue(mb.records.Self(), mb.hearMembers(ctx, mb.survivor.members(), off)); verdict {
+	off, s := []string{fenced}, mb.records.Last()
+	for _, vm := range s.ReservedBy(fenced) {
+		if p, runs := mb.table.ReplicaOf(vm); runs && p.Status.State == control.Claiming {
+			mb.survivor.unused.Store(vm, registry.Claim{Epoch: s.Claims[vm].Epoch, Owner: s.Claims[vm].Owner})
+		}
+	}
+	switch verdict, names := cluster.MayContinue(mb.records.Self(), mb.hearMembers(ctx, off, fenced)); verdict {
 	case cluster.AloneAllowed, cluster.AloneUnconfirmed:
-		return mb.becomeOnlyVoter(off)
+		return mb.becomeOnlyVoter(off, byOperator)
 	case cluster.AloneNeedless:
 		c, err := mb.records.Connected()
 		if err != nil {
@@ -228,13 +312,14 @@ func (mb *Member) ContinueWithout(ctx context.Context, fenced string) error {
 
 // doubtIdleDisks makes this host's copies stale unless a replica is using them. This host may have been away
 // while the others ran the VM, and its records can't tell.
-func (mb *Member) doubtIdleDisks() error {
+func (mb *Member) doubtIdleDisks(why cause) error {
 	if err := local.CheckDriveMounted(mb.local.State); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(filepath.Join(mb.local.State, local.DisksDir))
 	for _, e := range entries {
-		if e.IsDir() && etcd.ValidName(e.Name()) && !mb.table.HasReplica(e.Name()) {
+		isOurs := why == onDemand && mb.records.Last().Claims[e.Name()].Node == mb.records.Self()
+		if e.IsDir() && etcd.ValidName(e.Name()) && !mb.table.HasReplica(e.Name()) && !isOurs {
 			err = errors.Join(err, mb.local.DiskDir(e.Name()).Doubt())
 		}
 	}
@@ -259,9 +344,14 @@ func (mb *Member) doubtedCopies(s *registry.Snapshot) (list []client.StaleCopy) 
 	return list
 }
 
-// confirmRecords accepts records that may lack the latest claims, and notes that for each VM with replicated disks.
-func confirmRecords(ctx context.Context, c *etcd.Client) error {
-	if err := c.Confirm(ctx); err != nil {
+// beginHistory accepts records that may lack the latest claims, and notes that for each VM with replicated disks.
+func (mb *Member) beginHistory(ctx context.Context, c *etcd.Client, why cause) error {
+	latest := mb.latestHistory()
+	decided := latest.Decided
+	if why == byOperator {
+		decided = decidedAfter(decided)
+	}
+	if err := c.BeginGeneration(ctx, latest.Generation, decided); err != nil {
 		return err
 	}
 	return local.RetryWhile(ctx, func(err error) bool { return records.Silent(err) || errors.Is(err, etcd.ErrChanged) }, func() error {
@@ -271,58 +361,89 @@ func confirmRecords(ctx context.Context, c *etcd.Client) error {
 		}
 		for _, v := range s.VMs {
 			if len(specs.ReplicatedDisks(v.Spec)) > 0 {
-				err = errors.Join(err, c.AddFork(ctx, s, v, []registry.Claim{s.Claims[v.Name]}))
+				err = errors.Join(err, c.AddFork(ctx, s, v, registry.Fork{Claims: mb.SurvivingClaims(v.Name, s.Claims[v.Name])}))
 			}
 		}
-		return err
+		mb.DumpNow()
+		return errors.Join(err, mb.noteRecords(s))
 	})
 }
 
-// hearMembers finds out which members answer. One that was added and has never run is left out.
-func (mb *Member) hearMembers(ctx context.Context, list []etcd.Member, off []string) []cluster.Member {
-	list = slices.DeleteFunc(list, func(m etcd.Member) bool { return m.Name == "" })
-	members := make([]cluster.Member, len(list))
-	var wg sync.WaitGroup
-	for i, m := range list {
-		wg.Go(func() {
-			members[i] = cluster.Member{Name: m.Name, Votes: !m.Learner, Answers: mb.local.System.Etcd().Listens(ctx, m), Confirmed: slices.Contains(off, m.Name)}
-		})
+// SurvivingClaims returns the claims for a VM's registry.Fork. They include the attempt of a copy that waits here: it has either
+// written nothing, or has become the surviving data itself.
+func (mb *Member) SurvivingClaims(vm string, cl registry.Claim) []registry.Claim {
+	if p, runs := mb.table.ReplicaOf(vm); runs && p.Status.State == control.Claiming && p.Token != cl.Owner {
+		mb.survivor.attempts.Store(vm, registry.Claim{Epoch: cl.Epoch + 1, Owner: p.Token})
 	}
-	wg.Wait()
-	return members
+	claims := []registry.Claim{mb.survivingClaim(vm, cl)}
+	found, _ := mb.survivor.attempts.Load(vm)
+	if tried, _ := found.(registry.Claim); tried.Epoch == cl.Epoch+1 {
+		claims = append(claims, tried)
+	}
+	return claims
 }
 
-func aloneRefusal(verdict cluster.Alone, names []string) error {
-	switch verdict {
-	case cluster.AloneAnswers:
-		return api.Refuse("%s is still responding, so it cannot be declared dead", names[0])
-	case cluster.AloneHasNoVote:
-		return api.Refuse("this host has no vote in etcd, so it cannot continue alone: run this command on a server that has one, or bring one back")
+// survivingClaim returns the first claim for a VM's registry.Fork. That is one of the next epoch if the lost server can't have won
+// that epoch, so that a copy there which has only tried is not set aside. It can't if the primary runs here with the
+// tie-breaker, or if it was fenced while it was bound by a promise.
+func (mb *Member) survivingClaim(vm string, cl registry.Claim) registry.Claim {
+	if p, runs := mb.table.ReplicaOf(vm); runs && cl.Reserved && p.Token == cl.Owner {
+		return cl.Alone()
 	}
-	return nil
+	if unused, _ := mb.survivor.unused.Load(vm); unused == (registry.Claim{Epoch: cl.Epoch, Owner: cl.Owner}) {
+		return registry.Claim{Epoch: cl.Epoch + 1, Node: mb.records.Self()}
+	}
+	return cl
+}
+
+// fillingFile is in STATE while a new member is being filled from the dump.
+const fillingFile = "etcd.filling"
+
+// discardUnfilled removes a member that a crash has left half filled.
+func (mb *Member) discardUnfilled() error {
+	if _, err := os.Stat(mb.path(fillingFile)); err != nil {
+		return nil
+	}
+	if err := mb.discardLog(); err != nil {
+		return err
+	}
+	return errors.Join(os.Remove(mb.path(fillingFile)), atomicfile.SyncDir(mb.local.State))
 }
 
 // serveAlone starts this host's member as the only voter.
 func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *aloneOrder) (server etcd.Embedded, err error) {
 	defer func() { order.done <- err }()
-	mb.local.Log.Warn("continuing alone, because other machines are confirmed to be off", "off", order.off)
+	mb.local.Log.Warn("continuing as etcd's only voter", "off", order.off)
+	mb.lookout.forking.Lock()
+	defer mb.lookout.forking.Unlock()
+	mb.lookout.take()
+	mb.noteTrusted()
 	cfg := set.ServerConfig(mb.local.State)
-	cfg.Alone, cfg.Metered, cfg.Started = true, mb.isMetered(), mb.survivor.started
+	cfg.Alone, cfg.Metered, cfg.Started = !order.fromDump, mb.isMetered(), mb.survivor.started
+	if order.fromDump { // etcd can't make a learner its only voter. The new token gives the member a new ID.
+		cfg.Members, cfg.Joins, cfg.Cluster = set.Name+"="+set.PeerURL(), false, set.Cluster+rand.Text()
+		if err := etcd.WriteFile(mb.path(fillingFile), nil, 0o600); err != nil {
+			return nil, err
+		}
+		if err := mb.discardLog(); err != nil {
+			return nil, err
+		}
+	}
 	if server, err = mb.local.System.Etcd().Serve(ctx, cfg); err != nil {
 		return nil, err
 	}
-	if err := mb.recordAlone(ctx, set, order.off); err != nil {
+	if err := mb.recordAlone(ctx, set, order); err != nil {
 		server.Close()
 		return nil, fmt.Errorf("continue alone: %w", err)
 	}
 	return server, nil
 }
 
-// recordAlone begins a new generation, and records that servers are dead. It forgets the other members' addresses first.
-// Otherwise the next start would ask them, and discard this host's data without the checks of FindRival.
-func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, off []string) error {
+// recordAlone begins a new history, and records that servers are dead. It forgets the other members' addresses first,
+// because they may still form a quorum of the old history.
+func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, order *aloneOrder) error {
 	set.Learn([]string{set.ClientURL()})
-	if err := set.Save(mb.local.State); err != nil {
+	if err := errors.Join(set.Save(mb.local.State), mb.setOut(false), mb.noteSeats()); err != nil {
 		return err
 	}
 	c, err := mb.local.System.Etcd().Dial(set.EtcdConfig(mb.local.State))
@@ -332,10 +453,56 @@ func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, off []st
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, aloneTime/2)
 	defer cancel()
-	if err := local.RetryWhile(ctx, records.Silent, func() error { return confirmRecords(ctx, c) }); err != nil {
+	if d := mb.loadDump(); order.fromDump && d == nil {
+		return errNoRecords
+	} else if order.fromDump {
+		if err := local.RetryWhile(ctx, records.Silent, func() error { return c.Fill(ctx, d) }); err != nil {
+			return err
+		}
+	}
+	if err := local.RetryWhile(ctx, records.Silent, func() error { return mb.beginHistory(ctx, c, order.cause) }); err != nil {
 		return err
 	}
-	return recordDead(ctx, c, off)
+	if err := errors.Join(os.RemoveAll(mb.path(fillingFile)), atomicfile.SyncDir(mb.local.State)); err != nil {
+		return err
+	}
+	if order.cause == onDemand {
+		return errors.Join(mb.recordOwnCA(ctx, c), mb.endPartnersReport(ctx, c))
+	}
+	return errors.Join(mb.recordOwnCA(ctx, c), recordDead(ctx, c, order.off))
+}
+
+// endPartnersReport shows the other server as down at once. The restart of the member has renewed its lease.
+func (mb *Member) endPartnersReport(ctx context.Context, c *etcd.Client) error {
+	return local.RetryWhile(ctx, records.Silent, func() error {
+		s, err := c.Load(ctx)
+		if err != nil {
+			return err
+		}
+		if h, has := s.Partner(mb.records.Self()); has {
+			return c.SaveDeadNode(ctx, s, h)
+		}
+		return nil
+	})
+}
+
+// recordOwnCA makes this host's CA the cluster's, if the records name one whose key only the lost servers have.
+func (mb *Member) recordOwnCA(ctx context.Context, c *etcd.Client) error {
+	return local.RetryWhile(ctx, func(err error) bool { return records.Silent(err) || errors.Is(err, etcd.ErrChanged) }, func() error {
+		s, err := c.Load(ctx)
+		if err != nil {
+			return err
+		}
+		if _, lacking := mb.keys.authority(s.Trust); lacking == nil || len(s.Trust.CA) == 0 {
+			return nil
+		}
+		t, err := mb.ownTrust()
+		if err != nil {
+			return err
+		}
+		t.Round, t.SealKey = max(t.Round, s.Trust.Round)+1, s.Trust.SealKey
+		return c.SaveTrust(ctx, s, t)
+	})
 }
 
 func recordDead(ctx context.Context, c *etcd.Client, off []string) error {

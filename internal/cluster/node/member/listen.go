@@ -25,12 +25,17 @@ func (mb *Member) checkAddress(ctx context.Context, s *local.Settings) error {
 // awaitAddress waits until this host has the address by which the cluster knows it. After a power cut, the network may come up
 // later than the daemon.
 func (mb *Member) awaitAddress(ctx context.Context, s *local.Settings) error {
-	defer mb.records.SetObstacle(nil)
+	mb.mu.Lock()
+	var own []string
+	if mb.stopPort != nil {
+		own = append(own, s.JoinAddr())
+	}
+	mb.mu.Unlock()
 	for said := ""; ; {
-		err := mb.local.AwaitPorts(ctx, s)
+		err := mb.local.AwaitPorts(ctx, s, own...)
 		switch {
 		case err == nil:
-			return nil
+			return mb.setOut(mb.keyring.State().Out)
 		case !errors.Is(err, local.ErrNoAddress):
 			return fmt.Errorf("%w: free this port, because the other hosts connect to it", err)
 		}

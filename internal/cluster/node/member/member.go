@@ -3,9 +3,9 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +15,8 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/split"
 )
 
 // This file starts, replaces and removes this host's member of the embedded etcd.
@@ -24,9 +26,6 @@ func (mb *Member) Rejoin(ctx context.Context, set *local.Settings) error {
 	err := mb.awaitAddress(ctx, set)
 	if err == nil {
 		err = mb.connect(ctx, set)
-	}
-	if errors.Is(err, errRemoved) {
-		return mb.stayOutside(ctx, err)
 	}
 	if err != nil || !set.Joining {
 		return err
@@ -43,63 +42,111 @@ func (mb *Member) Rejoin(ctx context.Context, set *local.Settings) error {
 // may join at the same time.
 const rosterTime = time.Minute
 
+// errWaits says that this host's member can't start before something changes on another machine.
+var errWaits = errors.New("this host's etcd member has no log, and no other machine has a quorum that could give it one")
+
 // startMember starts this host's member of etcd. If that was removed meanwhile, a new one with no data replaces it.
 func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server etcd.Embedded, readded bool, err error) {
-	for end := time.Now().Add(rosterTime); ; {
-		if order := mb.survivor.take(); order != nil {
+	if err := mb.discardUnfilled(); err != nil {
+		return nil, false, err
+	}
+	for end, first := time.Now().Add(rosterTime), true; ; first = false {
+		order := mb.survivor.take()
+		if order == nil {
+			order, err = mb.prepareStart(ctx, set, first)
+		}
+		if order != nil {
 			server, err = mb.serveAlone(ctx, set, order)
+			return server, true, err
+		}
+		if again := false; err == nil {
+			again, err = mb.ensureMember(ctx, set, !first || mb.isBecoming())
+			if readded = readded || again; again {
+				end = time.Now().Add(rosterTime)
+			}
+		}
+		if err == nil {
+			mb.noteTrusted()
+			cfg := set.ServerConfig(mb.local.State)
+			cfg.Started, cfg.Election = mb.survivor.started, time.Duration(mb.election.Load())
+			cfg.Metered = mb.isMetered()
+			server, err = mb.local.System.Etcd().Serve(ctx, cfg)
+		}
+		pause := local.Tick
+		switch {
+		case ctx.Err() != nil:
 			return server, readded, err
-		}
-		again, err := mb.ensureMember(ctx, set)
-		if err != nil {
-			return nil, false, err
-		}
-		readded = readded || again
-		cfg := set.ServerConfig(mb.local.State)
-		cfg.Started, cfg.Election = mb.survivor.started, time.Duration(mb.election.Load())
-		cfg.Metered = mb.isMetered()
-		server, err = mb.local.System.Etcd().Serve(ctx, cfg)
-		passes := errors.Is(err, etcd.ErrOut) || errors.Is(err, etcd.ErrRoster) && time.Now().Before(end)
-		if !passes || ctx.Err() != nil {
+		case errors.Is(err, errWaits), errors.Is(err, records.ErrRemoved) && !mb.isBecoming():
+			pause, end = local.BeatEvery, time.Now().Add(rosterTime)
+		case !errors.Is(err, etcd.ErrOut) && (!errors.Is(err, etcd.ErrRoster) || time.Now().After(end)):
 			return server, readded, err
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(local.Tick):
+		case <-time.After(pause):
 		}
 	}
 }
 
-// ensureMember replaces this host's member of etcd if it was removed or has lost its log. If no other host answers, the member
-// stays as it is.
-func (mb *Member) ensureMember(ctx context.Context, set *local.Settings) (readded bool, err error) {
-	if url := mb.rival.Swap(nil); url == nil {
+// prepareStart does what the other machines' answers call for. A member that has its log is first started without
+// asking, because claims may be waiting for it, and CallRoll asks then.
+func (mb *Member) prepareStart(ctx context.Context, set *local.Settings, first bool) (*aloneOrder, error) {
+	d := mb.lookout.take()
+	if d == nil && (mb.isBecoming() || first && etcd.Begun(mb.path(local.EtcdDir)) && !mb.keyring.State().Out) {
+		return nil, nil
+	}
+	if d == nil {
+		d = new(mb.decideStopped(ctx))
+	}
+	if d.Step == split.Continue {
+		return mb.newOrder(nil, byItself)
+	}
+	switch err := mb.carryOut(ctx, set, *d); {
+	case errors.Is(err, ErrOtherCluster):
+		return nil, err
+	case err != nil:
+		mb.local.Log.Warn("this host could not rejoin, and tries again", "err", err)
+	}
+	if d.Step == split.Leave {
+		return nil, records.ErrRemoved
+	}
+	return nil, nil
+}
+
+// ensureMember replaces this host's member of etcd if it was removed or has lost its log. If no other host answers, a member
+// that has a log stays as it is. One that has none waits, or else the cluster's first host would found an empty cluster.
+func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, asked bool) (readded bool, err error) {
+	dir := filepath.Join(mb.local.State, local.EtcdDir)
+	if etcd.Begun(dir) {
 		learnAddresses(set, mb.survivor.members())
-	} else if set.Learn([]string{*url}) {
-		if err := set.Save(mb.local.State); err != nil {
-			return false, err
-		}
+	}
+	var unanswered error
+	if !etcd.Begun(dir) && !mb.isBecoming() && (set.Joins || len(mb.caller.Servers(mb.history())) > 0 || len(othersOf(set)) > 0) {
+		unanswered = errWaits
 	}
 	c, err := mb.others(set)
 	if c == nil {
-		return false, err
+		return false, cmp.Or(err, unanswered)
 	}
 	defer c.Close()
 	list, err := c.Members(ctx)
 	if err != nil {
-		return false, nil
+		return false, unanswered
 	}
-	dir := filepath.Join(mb.local.State, local.EtcdDir)
 	members, listed := etcd.Roster(list, set.Name, set.PeerURL())
 	ours := func(m etcd.Member) bool { return m.Name == set.Name }
-	known := slices.ContainsFunc(list, ours)
-	member := cluster.Returning{HasLog: etcd.Begun(dir), Failed: etcd.FailedToStart(dir), Known: known, Awaited: listed && !known}
+	id := mb.keyring.State().Member // a log that was restored may be that of an earlier member
+	known := slices.ContainsFunc(list, func(m etcd.Member) bool { return ours(m) && (id == 0 || m.ID == id) })
+	member := cluster.Returning{HasLog: etcd.Begun(dir), Failed: etcd.FailedToStart(dir), Known: known, Awaited: listed && !slices.ContainsFunc(list, ours)}
 	others := slices.DeleteFunc(records.Voters(list), ours)
 	switch {
+	case member.Replace() && member.HasLog && !asked:
+		return false, etcd.ErrOut // the roll call comes first, because this host may have records to save
+	case member.Replace() && member.HasLog && mb.records.Split().Split != "":
 	case member.Replace():
 		return true, mb.replaceMember(ctx, c, set, others)
 	case !member.HasLog:
-		set.Members = members
+		set.Members, set.Joins = members, true
 	case mb.survivor.members() == nil: // the daemon has just started, perhaps from a backup
 		if err := c.ChangeLeader(ctx, others); err != nil {
 			mb.local.Log.Warn("could not change etcd's leader before this host's member starts", "err", err)
@@ -122,22 +169,39 @@ func learnAddresses(set *local.Settings, members []etcd.Member) {
 
 // replaceMember adds this host to etcd again, as a member with no data.
 func (mb *Member) replaceMember(ctx context.Context, c *etcd.Client, set *local.Settings, others []etcd.Member) error {
+	// A restored only voter may have run VMs by a quorum of its own. Its revisions then say nothing about the others' log, and it
+	// must not rejoin before it has compared its primaries with their claims.
+	apart := mb.HasLog() && mb.standing().IsOnlyVoter()
 	primaries := mb.table.LivePrimaries() // before the claims are read, so that a copy which wins one meanwhile is not judged
-	if s, err := c.Load(ctx); err == nil && !set.Joining {
+	s, err := c.Load(ctx)
+	if apart && errors.Is(err, etcd.ErrForgot) {
+		s, err = mb.loadUnguarded(ctx, set)
+	}
+	if err == nil && !set.Joining {
 		if _, is := s.Node(set.Name); !is {
-			return errRemoved
+			return cmp.Or(mb.setOut(true), records.ErrRemoved)
 		}
 		mb.table.EndUnclaimed(s, primaries)
+	}
+	if apart {
+		if err == nil {
+			err = errors.Join(mb.MarkForeign(), os.RemoveAll(mb.path(local.GuardFile)))
+		}
+		if err != nil {
+			mb.local.Log.Warn("this host could not rejoin, and tries again", "err", err)
+			return errWaits
+		}
 	}
 	mb.local.Log.Warn("this host's etcd member was removed or cannot use its data, and is rejoining")
 	ctx, cancel := context.WithTimeout(ctx, rosterTime)
 	defer cancel()
-	err := local.RetryWhile(ctx, func(error) bool { return true }, func() (err error) {
+	err = local.RetryWhile(ctx, func(error) bool { return true }, func() (err error) {
 		set.Members, err = c.AddMember(ctx, set.Name, set.PeerURL())
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("rejoin etcd: %w", err)
+		mb.local.Log.Warn("this host could not rejoin, and tries again", "err", err)
+		return errWaits
 	}
 	var urls []string
 	for _, m := range others { // ours can't be asked before it has a vote
@@ -148,7 +212,19 @@ func (mb *Member) replaceMember(ctx context.Context, c *etcd.Client, set *local.
 	if err := set.Save(mb.local.State); err != nil {
 		return err
 	}
-	return os.RemoveAll(filepath.Join(mb.local.State, local.EtcdDir))
+	return mb.discardLog()
+}
+
+// loadUnguarded reads the other members' records, however many revisions this host has seen.
+func (mb *Member) loadUnguarded(ctx context.Context, set *local.Settings) (*registry.Snapshot, error) {
+	cfg := set.EtcdConfig(mb.local.State)
+	cfg.Endpoints, cfg.Guard = othersOf(set), ""
+	c, err := mb.local.System.Etcd().Dial(cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return c.Load(ctx)
 }
 
 // othersOf returns the addresses of all other members of etcd.

@@ -16,16 +16,20 @@ import (
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/rollcall"
 )
 
 // Member is this host's part in its cluster: it joins, runs the host's member of etcd, and connects to etcd.
 type Member struct {
-	Connected controller.Signal                            // there is a new connection to etcd
-	Backup    func(context.Context) (client.Backup, error) // makes a cluster backup
+	Connected     controller.Signal // there is a new connection to etcd
+	BackupOf      func(*etcd.Dump) (client.Backup, error)
+	HasDisksAhead func(vm string) bool // see disks.Storage.IsAhead
+	MarkForeign   func() error         // see disks.Storage
 
 	local    *local.Host
 	records  *records.Records
@@ -35,6 +39,8 @@ type Member struct {
 	rotation *Rotation
 	table    *processes.Table
 	health   *health.Monitor
+	keyring  *keyring.Keyring
+	caller   *rollcall.Caller
 	onEvent  func(string, client.Event)
 
 	life     context.Context // ends with Close
@@ -43,12 +49,15 @@ type Member struct {
 	election atomic.Int64 // see waitsLonger
 	metered  atomic.Bool  // with which the member was started
 	session  atomic.Pointer[session]
-	rival    atomic.Pointer[string] // the URL of the etcd that the next start joins; see FindRival
+	lookout  lookout
+	dumper   dumper
+	trusted  string // see session.trusts; only the goroutine that connects uses it
 
 	mu       sync.Mutex
 	server   etcd.Embedded
 	becoming bool               // a member is being made of this host
 	stopFunc context.CancelFunc // ends what enter began
+	stopPort context.CancelFunc // closes the port for other machines, which stays open between two connections
 }
 
 // Parts are the parts of the daemon that a Member uses.
@@ -61,13 +70,34 @@ type Parts struct {
 	Rotation *Rotation
 	Table    *processes.Table
 	Health   *health.Monitor
+	Keyring  *keyring.Keyring
 	OnEvent  func(vm string, e client.Event)
 }
 
 // NewMember connects a Member to the parts that it uses.
 func NewMember(p Parts) *Member {
 	life, end := context.WithCancel(context.Background())
-	return &Member{life: life, end: end, local: p.Local, records: p.Records, peers: p.Peers, keys: p.Keys, admitter: p.Admitter, rotation: p.Rotation, table: p.Table, health: p.Health, onEvent: p.OnEvent}
+	mb := &Member{life: life, end: end, local: p.Local, records: p.Records, peers: p.Peers, keys: p.Keys, admitter: p.Admitter, rotation: p.Rotation, table: p.Table, health: p.Health,
+		keyring: p.Keyring, onEvent: p.OnEvent, lookout: lookout{began: time.Now()}}
+	mb.caller = rollcall.New(p.Local, p.Records, p.Keyring, mb.standing)
+	return mb
+}
+
+func (mb *Member) isBecoming() bool {
+	mb.mu.Lock()
+	defer mb.mu.Unlock()
+	return mb.becoming
+}
+
+// openPort lets other machines reach this server from now on, with or without etcd.
+func (mb *Member) openPort(set *local.Settings) {
+	mb.mu.Lock()
+	defer mb.mu.Unlock()
+	if mb.stopPort == nil && !set.Witness {
+		var open context.Context
+		open, mb.stopPort = context.WithCancel(mb.life)
+		mb.admitter.ServeJoins(open, set.JoinAddr(), mb.ServeMachines)
+	}
 }
 
 // embedded returns this host's member of etcd, or nil.
@@ -119,17 +149,6 @@ func (mb *Member) Supervise() (left bool, err error) {
 	return false, err
 }
 
-// errRemoved is why a host that the cluster has no record of stays outside.
-var errRemoved = errors.New("this host was removed from the cluster: to join again, run 'tandem cluster leave --yes' and then tandem cluster join")
-
-// stayOutside keeps the daemon running, so that it can say why it takes no part and can be told to leave.
-func (mb *Member) stayOutside(ctx context.Context, why error) error {
-	mb.local.Log.Warn("this host can't take part in its cluster", "err", why)
-	mb.records.SetObstacle(why)
-	<-ctx.Done()
-	return nil
-}
-
 // connect starts this host's member of etcd, and connects to the cluster.
 func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 	var server etcd.Embedded
@@ -137,14 +156,14 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 	if err := mb.keys.finishSaving(set); err != nil {
 		return err
 	}
-	told, err := mb.keys.catchUp(ctx, set)
+	if !mb.isBecoming() {
+		mb.openPort(set)
+	}
+	told, err := mb.catchUpUnlessAlone(ctx, set)
 	if err != nil {
 		mb.local.Log.Warn("certificates", "err", err)
 	}
-	trusted, err := os.ReadFile(mb.local.PKI("ca.pem"))
-	if err != nil {
-		return err
-	}
+	mb.noteTrusted()
 	if set.Embedded && !set.NoMember {
 		end := mb.keys.meanwhile(ctx, set, told)
 		server, readded, err = mb.startMember(ctx, set)
@@ -174,20 +193,24 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 		mb.Disconnect()
 		return local.ErrStopping
 	}
-	mb.session.Store(mb.newSession(watch, etcdClient, set, records.Digest(trusted)))
+	mb.session.Store(mb.newSession(watch, etcdClient, set, mb.trusted))
 	mb.Connected.Raise()
 	mb.local.Go(func() { mb.records.Watch(watch, etcdClient) })
 	mb.local.Go(func() { etcdClient.WatchEvents(watch, mb.onEvent) })
-	if !set.Witness {
-		mb.admitter.ServeJoins(watch)
-	}
+	mb.openPort(set)
 	if readded { // it has a new ID
 		return mb.registerAgain(watch)
 	}
 	return nil
 }
 
-// registerAgain keeps trying for as long as a connection lasts. A host that has asked two rival servers takes one for a rollback, until the other gives way.
+// noteTrusted is called just before this host's member reads the CAs.
+func (mb *Member) noteTrusted() {
+	ca, _ := os.ReadFile(mb.local.PKI("ca.pem")) // without it, nothing starts
+	mb.trusted = records.Digest(ca)
+}
+
+// registerAgain keeps trying for as long as a connection lasts. A host that takes etcd for rolled back gets a new one after its next roll call.
 func (mb *Member) registerAgain(connection context.Context) error {
 	passes := func(err error) bool { return records.Silent(err) || errors.Is(err, etcd.ErrForgot) }
 	if err := local.RetryWhile(connection, passes, func() error { return mb.register(connection) }); connection.Err() == nil {

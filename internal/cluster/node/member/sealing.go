@@ -6,8 +6,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -15,6 +17,7 @@ import (
 	"tandem/internal/base/seal"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 )
 
@@ -37,8 +40,6 @@ func (ks *Keys) newStrictCA(name string) (*certs.CA, seal.PublicKey, error) {
 	return ca, public, err
 }
 
-func sealsSecrets(t registry.Trust) bool { return t.SealKey != "" || t.NextSealKey != "" }
-
 func isUpgraded(s *registry.Snapshot) bool {
 	oldest, _ := s.OldestRelease()
 	return oldest >= client.Release09
@@ -47,7 +48,7 @@ func isUpgraded(s *registry.Snapshot) bool {
 // reseal makes the new key the one that seals, and encrypts all secrets with it.
 func (ro *Rotation) reseal(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 	t := &s.Trust
-	if !sealsSecrets(*t) {
+	if !t.SealsSecrets() {
 		return nil
 	}
 	if t.NextSealKey != "" {
@@ -71,9 +72,13 @@ const upgradeGrace = 10 * time.Minute
 // finishUpgrade starts the first rotation after an upgrade.
 func (ro *Rotation) finishUpgrade(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 	up := ro.records.Behind(s, func(client.Certificate) bool { return true })
-	if sealsSecrets(s.Trust) || !isUpgraded(s) || len(up) < len(s.Nodes) || ro.records.Settings().Witness {
+	if !s.IsRotationDue() || len(up) < len(s.Nodes) || ro.records.Settings().Witness {
 		ro.upgraded = time.Time{}
 		return nil
+	}
+	if ro.upgraded.IsZero() && ro.records.Self() == slices.Min(slices.Collect(maps.Keys(s.Servers()))) {
+		ro.records.Event(ctx, c, "", records.KindRotation, 0, "all machines are upgraded, so the cluster replaces its CA in ten minutes. Releases before 0.9 can't join after that: "+
+			"to keep the way back open, stop the daemon of one machine")
 	}
 	if ro.upgraded = cmp.Or(ro.upgraded, time.Now()); time.Since(ro.upgraded) < upgradeGrace {
 		return nil

@@ -9,11 +9,13 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
@@ -31,8 +33,8 @@ import (
 //  4. The members of etcd restart one after another, and then trust only the new CA.
 //  5. Each VM gets a new CA for its channel.
 //
-// A host that was down meanwhile is recognized by the key in its record. It asks for a new certificate before it
-// starts its member, or when etcd refuses it. A host without a record is refused.
+// A host that was down meanwhile gets a new certificate from any server that knows its machine key (rejoin.go). A server of an
+// earlier release needs a quorum for that, and recognizes it by the certificate in its record (catchup.go).
 
 // Rotation replaces the cluster's CA, and keeps this host's certificates up with it.
 type Rotation struct {
@@ -41,6 +43,7 @@ type Rotation struct {
 	peers   *peers.Peers
 	keys    *Keys
 	table   *processes.Table
+	keyring *keyring.Keyring
 
 	reenter chan struct{} // asks this host to disconnect from the cluster and connect again
 
@@ -49,8 +52,8 @@ type Rotation struct {
 }
 
 // NewRotation connects a Rotation to the parts that it uses.
-func NewRotation(lh *local.Host, rc *records.Records, ps *peers.Peers, keys *Keys, table *processes.Table) *Rotation {
-	return &Rotation{local: lh, records: rc, peers: ps, keys: keys, table: table, reenter: make(chan struct{}, 1)}
+func NewRotation(lh *local.Host, rc *records.Records, ps *peers.Peers, keys *Keys, table *processes.Table, ring *keyring.Keyring) *Rotation {
+	return &Rotation{local: lh, records: rc, peers: ps, keys: keys, table: table, keyring: ring, reenter: make(chan struct{}, 1)}
 }
 
 // KeepCertificates renews and replaces this host's certificates as needed.
@@ -111,7 +114,7 @@ func (ro *Rotation) nextStep(ctx context.Context, c *etcd.Client, set *local.Set
 	}
 	show := client.Certificate{Key: certs.KeyID(is.Leaf), Issuer: issuer, Trusts: trusts, Until: is.Leaf.NotAfter.Unix()}
 	show.Renew = is.Leaf.NotAfter.Add(-ro.local.CertificateLife / 3).Unix()
-	sameProgram := me.Program == ro.local.Program && me.Release == client.CurrentRelease
+	sameProgram := me.Program == ro.local.Program && me.Release == client.CurrentRelease && me.MachineKey == ro.keyring.Public()
 	if me.Certificate != show || !sameProgram || !slices.Equal(me.Links, ro.local.LinkAddresses(set)) {
 		if err := ro.local.RenewVMKeys(set); err != nil { // after an upgrade, or a crash during a renewal
 			return err
@@ -163,7 +166,7 @@ func (ro *Rotation) recordOwnKey(ctx context.Context, c *etcd.Client, set *local
 		return nil
 	}
 	h.Certificate, h.Program, h.Links = cert, ro.local.Program, ro.local.LinkAddresses(set)
-	h.Release = client.CurrentRelease
+	h.Release, h.MachineKey = client.CurrentRelease, ro.keyring.Public()
 	return c.SaveNode(ctx, s, h)
 }
 
@@ -199,7 +202,7 @@ func (ro *Rotation) Rotate(ctx context.Context, c *etcd.Client, s *registry.Snap
 	}
 	t := registry.Trust{Round: was.Round + 1, Since: time.Now().UTC(), SealKey: was.SealKey}
 	var next *certs.CA
-	if name := fmt.Sprintf("tandem cluster %s, CA %d", ro.records.Settings().Cluster, t.Round); sealsSecrets(was) || isUpgraded(s) {
+	if name := fmt.Sprintf("tandem cluster %s, CA %d", ro.records.Settings().Cluster, t.Round); was.SealsSecrets() || isUpgraded(s) {
 		next, t.NextSealKey, err = ro.keys.newStrictCA(name)
 	} else {
 		next, err = certs.NewCA(name)
@@ -219,6 +222,16 @@ func (ro *Rotation) Rotate(ctx context.Context, c *etcd.Client, s *registry.Snap
 	if err := c.DropTokens(ctx); err != nil { // they name the old CA
 		return err
 	}
-	ro.local.Log.Info("the cluster gets a new CA", "round", t.Round)
-	return c.SaveTrust(ctx, s, t, out...)
+	text := fmt.Sprintf("the cluster gets a new CA, its number %d", t.Round)
+	if len(out) > 0 {
+		text += ", which shuts out " + strings.Join(out, " and ")
+	}
+	if t.SealsSecrets() && !was.SealsSecrets() {
+		text += ". Releases before 0.9 can no longer join"
+	}
+	if err := c.SaveTrust(ctx, s, t, out...); err != nil {
+		return err
+	}
+	ro.records.Event(ctx, c, "", records.KindRotation, 0, "%s", text)
+	return nil
 }

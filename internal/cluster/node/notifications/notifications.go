@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -176,10 +177,10 @@ func findPlanned(ctx context.Context, c *etcd.Client, p *judge.Plans, vms []clie
 // alone tells that this host cannot use etcd, and what else it sees. The cluster tells the end of these troubles.
 func (t *notifier) alone(ctx context.Context, why error) {
 	now, l, info := time.Now(), &t.own.Ledger, t.reporter.DaemonInfo()
-	troubles := t.troublesAlone(info.Name, info.Health, why, now)
+	troubles := t.troublesAlone(info, why, now)
 	if len(l.Targets) > 0 && t.speaks(info.Name) {
 		t.ownWriter.Step(l, slices.Concat(troubles, notify.Unconfirmed(l.Open...)), now)
-		if t.own.Alone { // a short loss of etcd is no reason to repeat what the other machines may have repeated
+		if t.own.Alone && !info.Conditions.Has(condition.Removed) { // a short loss of etcd is no reason to repeat what the other machines may have repeated
 			l.Remind(info.Name, troubles, now)
 		}
 		t.own.Alone = t.own.Alone || len(l.Outbox) > 0
@@ -190,9 +191,15 @@ func (t *notifier) alone(ctx context.Context, why error) {
 	}
 }
 
-func (t *notifier) troublesAlone(self string, components []client.Component, why error, now time.Time) []notify.Item {
-	plans := t.plans(now)
+func (t *notifier) troublesAlone(info client.Info, why error, now time.Time) []notify.Item {
+	self, components, plans := info.Name, info.Health, t.plans(now)
+	if info.Conditions.Has(condition.Removed) {
+		return []notify.Item{notify.ItemOf(notify.ClusterAttention, string(condition.Removed)+":"+self, self+" was removed from the cluster, and has been switched on again: switch it off, or join it again", t.lost)}
+	}
 	quorum := notify.ItemOf(notify.Outage, client.KindEtcd, self+" cannot use etcd, so it takes part in no failover: "+why.Error(), t.lost)
+	if a := info.Advice; a != nil && len(a.Down) > 0 && len(t.reporter.VMsHere()) == 0 { // otherwise the VMs' own items say it
+		quorum.Text += ". Nobody is known to serve " + strings.Join(a.Down, ", ") + ". " + a.String()
+	}
 	quorum.Excuse = plans.OfQuorum(components)
 	troubles := []notify.Item{quorum}
 	for _, c := range components {
@@ -200,6 +207,7 @@ func (t *notifier) troublesAlone(self string, components []client.Component, why
 			troubles = append(troubles, plans.OutageItem(c, cmp.Or(c.Since, t.lost)))
 		}
 	}
+	troubles = append(troubles, judge.OrderItems(self, t.health.FenceOrder(), now)...)
 	for _, i := range t.reporter.VMsHere() {
 		switch {
 		case judge.IsDown(&i):

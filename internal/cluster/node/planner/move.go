@@ -19,7 +19,7 @@ import (
 // over a slow network, tried again after a failure.
 const moveTime = 15 * time.Minute
 
-// checkMove refuses a move that cannot be made now.
+// checkMove refuses a move that cannot be made now. A primary that is starting or taking over is moved once it runs.
 func (pl *Planner) checkMove(s *registry.Snapshot, v client.VM, q client.MoveRequest) error {
 	in := observe.InstanceOf(s, v)
 	to, known := s.Node(q.To)
@@ -27,7 +27,7 @@ func (pl *Planner) checkMove(s *registry.Snapshot, v client.VM, q client.MoveReq
 	switch {
 	case observe.Roles[q.Role] == cluster.NoRole:
 		return api.Refuse("role %q: choose primary or backup", q.Role)
-	case v.Deleted || !v.Power || in.Primary.State != cluster.Running:
+	case v.Deleted || !v.Power || in.Primary.State != cluster.Running && in.Primary.State != cluster.Starting:
 		return api.Refuse("%s is not running: start it, then move it", v.Name)
 	case !known:
 		return api.NotFound("node", q.To)

@@ -65,7 +65,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 	pl.mu.Lock()
 	defer pl.mu.Unlock()
 	votes := pl.records.Votes()
-	d.Policy, o.Now = cluster.DefaultPolicy(), observe.Ticks(now)
+	d.Policy, o.Now = observe.PolicyOf(s), observe.Ticks(now)
 	for _, h := range s.Nodes {
 		if !h.Witness {
 			host := observe.HostOf(h, s.Alive, pl.seen[h.Name])
@@ -108,16 +108,17 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 }
 
 // avoidLackingHosts keeps new copies away from hosts that can't run them, by a label that only the
-// other hosts have.
+// other hosts have. The VMs are in the order of the records.
 func avoidLackingHosts(s *registry.Snapshot, vms []cluster.VM, hosts []cluster.Host) {
 	for i, vm := range vms {
-		if !slices.ContainsFunc(hosts, func(h cluster.Host) bool { return s.Alive[h.Name].Lacks[vm.Name] != "" }) {
+		lacks := func(h cluster.Host) bool { return specs.Lacks(s, h.Name, s.VMs[i]) != "" }
+		if !slices.ContainsFunc(hosts, lacks) {
 			continue
 		}
 		label := "can run " + vm.Name
 		vms[i].Labels = append(slices.Clone(vm.Labels), label)
 		for j, h := range hosts {
-			if s.Alive[h.Name].Lacks[vm.Name] == "" {
+			if !lacks(h) {
 				hosts[j].Labels = append(slices.Clone(h.Labels), label)
 			}
 		}

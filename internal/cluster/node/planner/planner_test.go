@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
 )
 
 // A VM for amd64 goes to hosts only that translate its code, one with AVX-512 to those that have it; one of an older release has said
@@ -63,6 +64,48 @@ func TestGaps(t *testing.T) {
 		}
 		if err := observe.CheckBackups(s, client.Spec{Backups: 2}); (err != nil) != (want == "daemon on c") {
 			t.Errorf("%s: two backups: %v", want, err)
+		}
+	}
+}
+
+// A move is accepted while a backup takes over, because the VM is running. Only a VM that has stopped needs a start.
+func TestMoveDuringTakeover(t *testing.T) {
+	for _, c := range []struct {
+		state    string
+		alive    bool
+		accepted bool
+	}{{control.Protected, true, true}, {control.Replaying, true, true}, {control.Fencing, true, true}, {control.Solo, false, false}} {
+		s := recordstest.ThreeCopies()
+		primary := s.Copies["vm"]["a"]
+		primary.State, primary.Alive = c.state, c.alive
+		s.Copies["vm"]["a"] = primary
+		err := NewPlanner(recordstest.Host(t, "a")).checkMove(s, s.VMs[0], client.MoveRequest{Role: observe.RolePrimary, To: "b"})
+		if (err == nil) != c.accepted {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+// While a server runs a release that does not count the growth of copies, the others plan as it does. Otherwise each of two
+// servers might leave a start to the other. A rewind is admitted by the same room as the planner finds.
+func TestGrowthWaitsForAllServers(t *testing.T) {
+	const guest, offered = 512 << 20, 4 << 30
+	usual := cluster.DefaultPolicy()
+	for older, reserved := range map[string]int64{"": usual.Reserve(guest), "c": guest + usual.Overhead} {
+		s := recordstest.ThreeCopies()
+		st := s.States["vm"]
+		st.Memory, st.CPUs = guest, 1
+		s.States["vm"] = st
+		for host, a := range s.Alive {
+			a.Memory, a.Free, a.Reserves = offered, offered-guest-usual.Overhead, host != older
+			s.Alive[host] = a
+		}
+		d, _, err := NewPlanner(recordstest.Host(t, "a")).Plan(s, time.Now(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if left, room := d.Hosts[0].Memory, observe.RoomOn(s, d.Hosts[0].Host); left != offered-reserved || room != left {
+			t.Errorf("with %q on an older release, the planner leaves %d MiB, and a rewind finds %d", older, left>>20, room>>20)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/registry"
@@ -33,6 +34,7 @@ func (m *Manager) PrepareReboot(ctx context.Context, q client.ShutdownRequest) (
 	for end := time.Now().Add(moves); time.Now().Before(end) && m.canEmptyFurther(ctx); {
 		time.Sleep(local.Tick)
 	}
+	m.awaitHandovers(ctx)
 	for _, p := range before {
 		if _, err := m.table.PrimaryHere(p.VM); err != nil {
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.Moved})
@@ -41,6 +43,7 @@ func (m *Manager) PrepareReboot(ctx context.Context, q client.ShutdownRequest) (
 	// Another host that reboots may be handing a VM to this one, if it has looked before this reboot was recorded.
 	handled := map[string]bool{}
 	for end := time.Now().Add(timeout + powerOffTime); ; time.Sleep(local.Tick) {
+		m.awaitHandovers(ctx)
 		s := m.freshRecords(ctx)
 		expecting := m.hasEtcd() && slices.ContainsFunc(m.table.Replicas(), func(p processes.Replica) bool { return !handled[p.Token] && isLeaving(s, s.Claims[p.VM].Node) })
 		primaries := slices.DeleteFunc(m.primariesHere(), func(p processes.Replica) bool { return handled[p.Token] })
@@ -48,7 +51,38 @@ func (m *Manager) PrepareReboot(ctx context.Context, q client.ShutdownRequest) (
 			handled[p.Token] = true
 		}
 		if outcomes = append(outcomes, m.release(ctx, s, primaries, timeout)...); !expecting || time.Now().After(end) {
-			return outcomes, nil
+			return append(outcomes, m.awaitAddresses(ctx, outcomes, moves)...), nil
+		}
+	}
+}
+
+// awaitHandovers waits until the primaries that have handed over have ended. They pass packets on for up to two seconds, and
+// an order to shut such a VM down would reach its new primary.
+func (m *Manager) awaitHandovers(ctx context.Context) {
+	for end := time.Now().Add(powerOffTime); m.hasEtcd() && time.Now().Before(end); time.Sleep(local.Tick) {
+		s := m.freshRecords(ctx)
+		succeeded := func(p processes.Replica) bool {
+			claim := s.Claims[p.VM]
+			return claim.Owner != p.Token && uint64(claim.Epoch) > p.Status.Epoch
+		}
+		if !slices.ContainsFunc(m.primariesHere(), succeeded) {
+			return
+		}
+	}
+}
+
+// awaitAddresses waits until no routed address arrives through this host, and returns those that still may. It leaves out
+// the VMs that could not be handed over.
+func (m *Manager) awaitAddresses(ctx context.Context, outcomes []client.VMOutcome, limit time.Duration) (stay []client.VMOutcome) {
+	for end := time.Now().Add(limit); ; time.Sleep(local.Tick) {
+		stay = nil
+		for _, a := range judge.AddressesThrough(m.freshRecords(ctx), m.records.Self(), time.Now()) {
+			if !slices.ContainsFunc(outcomes, func(o client.VMOutcome) bool { return o.VM == a.VM && o.Outcome != client.Moved }) {
+				stay = append(stay, client.VMOutcome{VM: a.VM, Outcome: client.AddressStays, Error: a.Address.String() + " may still arrive through this host"})
+			}
+		}
+		if len(stay) == 0 || time.Now().After(end) {
+			return stay
 		}
 	}
 }

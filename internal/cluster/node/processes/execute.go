@@ -245,6 +245,9 @@ func (ex *Executor) do(ctx context.Context, c *etcd.Client, s *registry.Snapshot
 		if change, pending := v.PendingChange(); pending && change.SwapsDisk() { // a new backup needs the disks that the primary has
 			return etcd.ErrChanged
 		}
+		if ex.table.IsFencing() { // the primary would lose that backup, perhaps before it has the tie-breaker
+			return etcd.ErrChanged
+		}
 		return ex.orderBackup(ctx, c, s, a, p)
 	case cluster.StopBackup, cluster.MigrateBackup:
 		return ex.withdrawOrder(ctx, c, s, a, p)
@@ -476,5 +479,5 @@ func (ex *Executor) Alive() registry.Alive {
 		}
 	}
 	return registry.Alive{Boot: ex.local.Boot, HostBoot: ex.local.HostBoot, CPUs: cmp.Or(ex.local.CPUs, runtime.NumCPU()), Memory: ex.local.Memory, Free: max(0, free), Versions: ex.local.Versions, Guests: ex.local.Guests, Health: ex.health.Report(),
-		Lacks: ex.cache.Lacking(), SeveralBackups: true, Tasks: true, CPUModel: ex.local.CPUModel, ScalesTSC: ex.local.ScalesTSC}
+		Lacks: ex.cache.Lacking(), SeveralBackups: true, Tasks: true, Reserves: true, CPUModel: ex.local.CPUModel, ScalesTSC: ex.local.ScalesTSC}
 }

@@ -37,7 +37,7 @@ func (tb *Table) hasEmbeddedEtcd() bool {
 }
 
 func (tb *Table) giveDisks(user *local.Account, vm string, spec client.Spec) error {
-	err := tb.local.OnDrive(func() error { return user.Take(string(tb.local.DiskDir(vm))) })
+	err := tb.local.OnDrive(func() error { return user.TakeDisks(string(tb.local.DiskDir(vm))) })
 	if errors.Is(err, local.ErrDriveHangs) && len(specs.ReplicatedDisks(spec)) == 0 {
 		return nil
 	}

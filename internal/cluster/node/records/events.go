@@ -52,6 +52,15 @@ const KindTieBreaker = "tie-breaker"
 // KindFenced is the kind of the events about a server that was switched off through its fence device.
 const KindFenced = "fenced"
 
+// KindAddress is the kind of the events about the agent of a routed address.
+const KindAddress = "address"
+
+// KindRejoined is the kind of the event about a server that has given up its own records, because the cluster had gone on without it.
+const KindRejoined = "rejoined"
+
+// KindRotation is the kind of the events about a new CA.
+const KindRotation = "rotation"
+
 // KindRepaired is the kind of the event about something on a host that the daemon has put back.
 const KindRepaired = "repaired"
 

@@ -16,6 +16,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/split"
 )
 
 // Records is this host's connection to the cluster's records, and what it has last seen of them.
@@ -35,6 +36,8 @@ type Records struct {
 	mu       sync.Mutex // no other lock is taken while it is held
 	client   *etcd.Client
 	snap     *registry.Snapshot // the last view that was confirmed; it outlives the client
+	dump     *registry.Snapshot // the records on this host's drive, or nil
+	split    split.Decision     // of the last roll call
 	trouble  error              // why etcd is not followed
 	hindered error              // why this host can't take part yet
 	votes    Votes
@@ -118,13 +121,44 @@ func (rc *Records) whyDisconnected() error {
 	case rc.hindered != nil:
 		return rc.hindered
 	case rc.Settings() != nil:
-		return fmt.Errorf("this host's daemon has not reached etcd yet, at %s: try again in a moment; if this persists, check that a majority of these hosts are up", strings.Join(rc.Settings().EtcdURLs(), ", "))
+		return fmt.Errorf("this host's daemon has not reached etcd yet, at %s: try again in a moment; if this persists, tandem status says what to do", strings.Join(rc.Settings().EtcdURLs(), ", "))
 	}
 	return errors.New("this host is not in a cluster: run tandem cluster init, or tandem cluster join with a token")
 }
 
 // Newest is like Seen, but returns empty records instead of nil.
 func (rc *Records) Newest() *registry.Snapshot { return cmp.Or(rc.Seen(), &registry.Snapshot{}) }
+
+// Remember notes the records that this host has on its drive.
+func (rc *Records) Remember(s *registry.Snapshot) {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	rc.dump = s
+}
+
+// Remembered returns those records, or nil.
+func (rc *Records) Remembered() *registry.Snapshot { return locked(rc, &rc.dump) }
+
+// Last is like Newest, but falls back on the records on this host's drive.
+func (rc *Records) Last() *registry.Snapshot {
+	return cmp.Or(rc.Seen(), rc.Remembered(), &registry.Snapshot{})
+}
+
+// SetSplit notes the outcome of a roll call.
+func (rc *Records) SetSplit(d split.Decision) {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	rc.split = d
+}
+
+// Split returns that outcome.
+func (rc *Records) Split() split.Decision { return locked(rc, &rc.split) }
+
+// ErrRemoved is the obstacle of a machine that the cluster has no record of.
+var ErrRemoved = errors.New("this host was removed from the cluster: to join again, run 'tandem cluster leave --yes' and then tandem cluster join")
+
+// Obstacle returns why this host cannot take part in its cluster, or nil.
+func (rc *Records) Obstacle() error { return locked(rc, &rc.hindered) }
 
 // SetObstacle notes why this host cannot take part in its cluster yet.
 func (rc *Records) SetObstacle(err error) {

@@ -127,8 +127,7 @@ func (v Votes) Explain(err error) error {
 			"and check the load and the drives of the machines if this lasts", etcd.ErrSilent)
 	}
 	if v.TwoSuffice {
-		return fmt.Errorf("%w: %s; meanwhile only primaries that hold the tie-breaker continue alone; if that server stays off, run 'tandem cluster dead %s' here",
-			etcd.ErrSilent, v, strings.Join(v.silent(), " "))
+		return fmt.Errorf("%w: %s; meanwhile only primaries that hold the tie-breaker continue alone; tandem status says what to do", etcd.ErrSilent, v)
 	}
 	return fmt.Errorf("%w: %s; meanwhile a copy on this host that loses its peer answers nobody", etcd.ErrSilent, v)
 }

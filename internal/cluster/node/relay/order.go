@@ -142,7 +142,7 @@ func (rl *Relay) diskMoveHere(vm string) (*client.DiskMove, error) {
 		return nil, err
 	}
 	if s.DiskMove == nil {
-		return nil, api.NotFound("disk move for", vm)
+		return nil, api.NotFound("disk move", "for "+vm)
 	}
 	return s.DiskMove, nil
 }

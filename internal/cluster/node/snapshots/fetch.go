@@ -210,7 +210,7 @@ func (tf *Transfer) ServeSnapshotStream(w http.ResponseWriter, r *http.Request) 
 func (tf *Transfer) openExport(ctx context.Context, id snapshotID, memory snapshot.Memory) (*snapshot.Export, error) {
 	e, err := snapshot.OpenExport(ctx, tf.local.SnapshotsOf(id.vm), id.name, memory)
 	if errors.Is(err, snapshot.ErrMissing) {
-		return nil, api.NotFound("snapshot "+id.name+" of", id.vm)
+		return nil, api.NotFound("snapshot", id.name+" of "+id.vm)
 	}
 	if err != nil {
 		return nil, err

@@ -82,7 +82,7 @@ func (sc *Scheduler) Remove(ctx context.Context, name string) (struct{}, error) 
 		return struct{}{}, err
 	}
 	if s.Schedule(v) == nil {
-		return struct{}{}, api.NotFound("snapshot schedule for", v.Name)
+		return struct{}{}, api.NotFound("snapshot schedule", "for "+v.Name)
 	}
 	if err := c.SaveSchedule(ctx, s, v.Name, nil); err != nil {
 		return struct{}{}, err

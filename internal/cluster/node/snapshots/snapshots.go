@@ -159,7 +159,7 @@ func (ct *Catalog) snapshotUnderWay(vm string) *client.SnapshotInfo {
 // checkNames refuses names from a request that are not safe in file names.
 func checkNames(vm, name string) error {
 	if !etcd.ValidName(vm) || !snapshot.IsName(name) {
-		return api.NotFound("snapshot "+name+" of", vm)
+		return api.NotFound("snapshot", name+" of "+vm)
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (ct *Catalog) FindSnapshot(ctx context.Context, vm, name string) (client.Sn
 	}
 	i := slices.IndexFunc(list, func(s client.SnapshotInfo) bool { return s.Name == name && s.State == client.SnapshotWhole })
 	if i < 0 {
-		return client.SnapshotInfo{}, api.NotFound("snapshot "+name+" of", vm)
+		return client.SnapshotInfo{}, api.NotFound("snapshot", name+" of "+vm)
 	}
 	return list[i], nil
 }

@@ -68,7 +68,7 @@ func (s *snapshotState) cancelFetch(id snapshotID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if f, busy := s.fetches[id]; busy {
-		f.cancel(api.NotFound("snapshot "+id.name+" of", id.vm))
+		f.cancel(api.NotFound("snapshot", id.name+" of "+id.vm))
 	}
 }
 

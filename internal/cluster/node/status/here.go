@@ -5,10 +5,7 @@ package status
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
-	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster"
@@ -87,27 +84,12 @@ func (rp *Reporter) waitingDetail(cl registry.Claim) string {
 		"This host cannot tell whether the other copy is serving"
 	switch {
 	case cl.Reserved && cl.Node == rp.records.Self():
-		text += ". If this host still holds the tie-breaker, it continues by itself within half a minute"
+		text += ". If this host still holds the tie-breaker, it continues by itself once the other server's time to switch it off is over"
 	case cl.Reserved:
 		text += ", and " + cl.Node + " holds the tie-breaker, so it has continued alone if it was only cut off"
 	}
-	var lost []string
-	for _, m := range rp.members() {
-		if m.Name != "" && m.Name != rp.records.Self() && !rp.records.Votes().Answers[m.Name] {
-			lost = append(lost, m.Name)
-		}
+	if a := rp.advice(); a != nil {
+		text += ". " + strings.TrimSuffix(a.String(), ".")
 	}
-	slices.Sort(lost)
-	switch running := rp.health.StillRunning(lost); {
-	case len(lost) == 0:
-		return text
-	case len(running) > 0:
-		return text + ". The LAN still has answers from " + strings.Join(running, " and ") + ", so repair the network between the machines"
-	case rp.health.LacksLAN():
-		return text + ". This host reaches nothing on the LAN either, so the other machines may well be running: check the switch and this host's cable"
-	case rp.health.JustLostEtcd(time.Now()):
-		return text
-	}
-	return fmt.Sprintf("%s. Bring back %s, or repair the network or firewall between the machines. If that is impossible, make sure that they are off and run 'tandem cluster dead %s --yes' here",
-		text, strings.Join(lost, " or "), strings.Join(lost, " "))
+	return text
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"tandem/internal/cluster/condition"
-	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/processes"
@@ -19,7 +18,7 @@ import (
 // A copy that waits for a claim is shown as such, whatever its role. Whether the VM answers is then unknown, because its other copy may serve.
 func TestWaitingStatus(t *testing.T) {
 	lh, rc := recordstest.Host(t, "a")
-	rp := NewReporter(rc, nil, nil, health.NewMonitor(lh, rc), nil, func() []etcd.Member { return nil })
+	rp := NewReporter(rc, nil, nil, health.NewMonitor(lh, rc), nil)
 	for st, waits := range map[[2]string]bool{{observe.RolePrimary, "Claiming"}: true, {observe.RoleBackup, "Claiming"}: true, {observe.RolePrimary, "Solo"}: false, {observe.RoleBackup, "Replaying"}: false} {
 		i := rp.infoHere(processes.Replica{VM: "db", Status: control.Status{Role: st[0], State: st[1]}})
 		if strings.Contains(i.Detail, "answers nobody") != waits || waits && i.Primary != nil && i.Primary.State == "running" {

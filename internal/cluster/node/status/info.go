@@ -12,7 +12,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/planner"
@@ -20,6 +19,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 )
 
 // Reporter describes the VMs and the hosts, and publishes their changes to the event stream.
@@ -29,14 +29,14 @@ type Reporter struct {
 	table   *processes.Table
 	health  *health.Monitor
 	Hub     *api.Hub
-	members func() []etcd.Member
+	Advise  func() *client.Advice // may be nil
 
 	told map[string]string // last told on the stream, by what it is of
 }
 
 // NewReporter connects a Reporter to the parts that it uses.
-func NewReporter(rc *records.Records, pl *planner.Planner, table *processes.Table, hm *health.Monitor, hub *api.Hub, members func() []etcd.Member) *Reporter {
-	return &Reporter{records: rc, planner: pl, table: table, health: hm, Hub: hub, members: members, told: map[string]string{}}
+func NewReporter(rc *records.Records, pl *planner.Planner, table *processes.Table, hm *health.Monitor, hub *api.Hub) *Reporter {
+	return &Reporter{records: rc, planner: pl, table: table, health: hm, Hub: hub, told: map[string]string{}}
 }
 
 func addBackup(i *client.VMInfo, c *client.CopyInfo) {
@@ -58,12 +58,20 @@ func (rp *Reporter) DaemonInfo() client.Info {
 		i.Health, i.TwoServers = rp.health.Components(), rp.records.Newest().IsPair()
 		i.Tasks = rp.records.Newest().RunningTasks()
 		_, outside := rp.records.Connected()
-		if err := cmp.Or(rp.records.Trouble(), outside, rp.records.Votes().Trouble()); err != nil {
+		if err := cmp.Or(rp.records.Obstacle(), rp.records.Trouble(), outside, rp.records.Votes().Trouble()); err != nil {
 			i.Trouble = err.Error()
 		}
 		i.Conditions = rp.health.Conditions(i.Trouble)
+		i.Advice = rp.advice()
 	}
 	return i
+}
+
+func (rp *Reporter) advice() *client.Advice {
+	if rp.Advise == nil {
+		return nil
+	}
+	return rp.Advise()
 }
 
 // Nodes describes the hosts and the witnesses.
@@ -101,6 +109,9 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 		}
 		i.Etcd, i.Health = rp.records.EtcdRoleOf(h.Name), y.Node(h).State
 		i.Maintenance, _ = y.Maintenance(h, rp.health.Voters())
+		if h.Evacuation != "" {
+			i.Entrances = judge.AddressesThrough(s, h.Name, time.Now())
+		}
 		i.DiskSize, i.DiskFree = s.Storage[h.Name].Size, s.Storage[h.Name].Free
 		list = append(list, i)
 	}
@@ -174,7 +185,7 @@ func obstacleOf(s *registry.Snapshot, v client.VM, plan cluster.Status) string {
 		parts = append(parts, "the next try is at "+observe.TimeOf(plan.Until).Format(time.TimeOnly))
 	}
 	if plan.Fit[cluster.NoLabel].Count > 0 {
-		parts = append(parts, observe.WhyNoKVM(s, v))
+		parts = append(parts, observe.WhyNoLabel(s, v), observe.WhyNoKVM(s, v))
 		if v.Spec.AVX512 {
 			parts = append(parts, "the VM has AVX-512, so its hosts need it too")
 		}
@@ -183,7 +194,7 @@ func obstacleOf(s *registry.Snapshot, v client.VM, plan cluster.Status) string {
 		parts = append(parts, "the backup on "+b.Host+" was dropped: "+b.Over)
 	}
 	for _, h := range s.Nodes {
-		if why := s.Alive[h.Name].Lacks[v.Name]; why != "" {
+		if why := specs.Lacks(s, h.Name, v); why != "" {
 			parts = append(parts, h.Name+" can't run it: "+why)
 		}
 	}

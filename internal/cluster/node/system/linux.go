@@ -28,6 +28,7 @@ import (
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/uplink"
+	"tandem/internal/cluster/wiring"
 	"tandem/internal/host"
 	"tandem/internal/host/tap"
 )
@@ -36,6 +37,12 @@ import (
 type Linux struct{}
 
 func (Linux) Etcd() etcd.Provider { return etcd.Real{} }
+
+func (Linux) Uptime() time.Duration {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // every kernel has this clock, which Go's timers use too
+	return time.Duration(now.Nano())
+}
 
 func (Linux) Space(dir string) registry.Space {
 	var fsys syscall.Statfs_t
@@ -91,6 +98,8 @@ func (Linux) WatchLinks(self paths.Host, log *slog.Logger, restored func(string)
 func (Linux) WatchBridge(name string, cfg uplink.Config) BridgeWatch { return uplink.New(name, cfg) }
 func (Linux) CheckBridge(cfg tap.Config) error                       { return tap.CheckBridge(cfg) }
 func (Linux) RestoreTap(cfg tap.Config) ([]string, error)            { return tap.Restore(cfg) }
+
+func (Linux) Wire(changed func()) Wiring { return wiring.New(changed) }
 
 func (Linux) Start(cmd *exec.Cmd, ended func()) (int, error) {
 	if err := cmd.Start(); err != nil {

@@ -6,6 +6,7 @@ package system
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -17,10 +18,13 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/fence"
 	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/ocf"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/uplink"
+	"tandem/internal/cluster/wiring"
+	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
 )
 
@@ -30,6 +34,8 @@ type System interface {
 	Devices
 	Processes
 	Etcd() etcd.Provider
+	// Uptime returns the time since the boot, which no setting of the clock changes.
+	Uptime() time.Duration
 	// Space returns the size and the free space of the file system that has a directory. Both are 0 if they are not known.
 	Space(dir string) registry.Space
 }
@@ -44,6 +50,8 @@ type Network interface {
 	Deliver(context.Context, client.NotifyTarget, notify.Message) error
 	// Fence is fence.Run.
 	Fence(context.Context, client.FenceDevice, fence.Action) (off bool, _ error)
+	// CallAgent is ocf.Run.
+	CallAgent(context.Context, ocf.Call) error
 }
 
 // Devices are a machine's network interfaces.
@@ -53,6 +61,20 @@ type Devices interface {
 	WatchBridge(name string, cfg uplink.Config) BridgeWatch
 	CheckBridge(tap.Config) error
 	RestoreTap(tap.Config) (lost []string, err error)
+	// VetRoute is wiring.Vet.
+	VetRoute(c route.Config, machines []netip.Addr) wiring.Opinion
+	// DropAddress removes an address from all interfaces that have it.
+	DropAddress(netip.Addr) error
+	// Wire is wiring.New.
+	Wire(changed func()) Wiring
+}
+
+// Wiring is a wiring.Server. Read and Write pass one frame through its door.
+type Wiring interface {
+	io.ReadWriter
+	Keep([]wiring.Card) (map[netip.Addr]wiring.State, error)
+	Beacon(ip netip.Addr, uplink string)
+	Close()
 }
 
 // LinkWatch is a paths.Watch.
@@ -65,6 +87,7 @@ type LinkWatch interface {
 // BridgeWatch is an uplink.Watch.
 type BridgeWatch interface {
 	Look(now time.Time, hosts []netip.Addr, guests []uplink.MAC, bridges int) error
+	Answered() time.Time
 	Close()
 }
 
@@ -90,4 +113,6 @@ type LAN interface {
 	// Open returns the function that answers the test frames of other machines, and passes ARP packets to overhear.
 	Open(host string, overhear func(probe.ARP)) (serve func(context.Context), err error)
 	Ask(context.Context, probe.Question) probe.Outcome
+	// Call sends a test frame into some LANs, and returns those of some machines that have replied to one since a time.
+	Call(lans []probe.LAN, machines []string, since time.Time) []string
 }

@@ -1,155 +1,182 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ties is the tie-breaker of two servers that have no witness, or whose witness is away.
-//
-// One rule says who may continue: the owner of the next epoch. While the loss of the backup's server would cost etcd its
-// quorum, the primary's daemon reserves that epoch in advance (registry.Claim.Reserved). A reservation ends in one of three ways:
-//
-//	used        The primary loses its backup. Its daemon notes that on its drive, gives it the epoch, and tells etcd later.
-//	released    The daemon first gives up its right to use the reservation, and then removes it from etcd.
-//	overruled   The server is confirmed to be off, and the other server removes the reservation.
-//
-// Only the daemon that holds a reservation knows whether it was used. So overruling can leave acknowledged writes
-// behind, and is a registry.Fork. Without an operator, it needs a promise that rules this out (promise.go).
-// ties.pml is the model.
+// Package ties runs the tie-breaker in the daemon. It tells a tiebreak.Server what this host sees, and carries out its actions.
+// Package tiebreak has the rules.
 package ties
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"os"
+	"net/http"
 	"path/filepath"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"tandem/internal/base/atomicfile"
+	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/fencing"
+	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/host/control"
+	"tandem/internal/cluster/tiebreak"
 )
 
-// Keeper makes, uses and releases the reservations of this server's primaries.
+// Parts are those of the daemon that a Keeper uses.
+type Parts struct {
+	Local           *local.Host
+	Records         *records.Records
+	Peers           *peers.Peers
+	Table           *processes.Table
+	Health          *health.Monitor
+	Devices         *fencing.Devices
+	ContinueWithout func(ctx context.Context, server string) error
+	SurvivingClaims func(vm string, cl registry.Claim) []registry.Claim
+}
+
+// Keeper is the controller of the tie-breaker.
 type Keeper struct {
-	local   *local.Host
-	records *records.Records
-	peers   *peers.Peers
-	table   *processes.Table
-	dir     etcd.TieDir
+	Parts
+	telling sync.Mutex // is held while toldFile is written
+	// Due is raised when Keep should run before its period is over.
+	Due controller.Signal
 
-	agreeing chan struct{}        // is full while reservations are changed in etcd, and guards the next two fields
-	exposed  time.Time            // since when the quorum has depended on the other server
-	handing  map[string]time.Time // by the primary's token: when a handover was prepared
+	dir        etcd.TieDir
+	began      time.Time
+	uptime     time.Duration // at that time
+	stepped    controller.Signal
+	lookout    lookout
+	complaints sync.Map // of the last error's text, by VM
 
-	mu       sync.Mutex
-	held     map[string]*hold          // by VM
-	used     map[string]registry.Claim // by VM: what dir has or is about to have; an empty claim if that can't be read
-	answered time.Time                 // when the other server may last have got a promise
+	peer   *http.Client // only AskPromise uses these two, and one runs at a time
+	peerAt string
+	client *etcd.Client // Read sets these two, and never runs beside a write
+	view   *registry.Snapshot
+
+	mu     sync.Mutex
+	server *tiebreak.Server // nil until this host has a name
+	used   map[string]registry.Claim
+	memory memory
+	stored storedFiles
+	agent  agent
 }
-
-// hold is the right to use a reservation. It exists only while etcd has that reservation, and no release is on its way there.
-type hold struct {
-	Claim    registry.Claim `json:"claim"`
-	Promised bool           `json:"promised"`
-
-	boundUntil time.Time // the end of the last promise
-	ending     bool      // it is about to be used or released, so it is not promised again
-}
-
-// heldFile is in RUN, because a hold must outlive the daemon, and ends with the primary's process.
-const heldFile = "ties.json"
 
 // NewKeeper connects a Keeper to the parts that it uses.
-func NewKeeper(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table) *Keeper {
-	return &Keeper{local: lh, records: rc, peers: ps, table: table, dir: etcd.TieDir(filepath.Join(lh.State, local.TiesDir)),
-		agreeing: make(chan struct{}, 1), handing: map[string]time.Time{}, held: map[string]*hold{}, used: map[string]registry.Claim{}}
+func NewKeeper(p Parts) *Keeper {
+	return &Keeper{Parts: p, dir: etcd.TieDir(filepath.Join(p.Local.State, local.TiesDir)), began: time.Now(), uptime: p.Local.System.Uptime()}
 }
 
-// Load reads what an earlier daemon has left. That daemon may have made a promise just before it ended.
-func (k *Keeper) Load() error {
-	k.answered = time.Now()
-	var held map[string]hold
-	if b, err := os.ReadFile(filepath.Join(k.local.Run, heldFile)); err == nil && json.Unmarshal(b, &held) == nil {
-		for vm, h := range held {
-			if k.held[vm] = &h; h.Promised {
-				h.boundUntil = k.answered.Add(PromiseTime)
-			}
-		}
+// timeOf converts a time of this process. The zero time stays zero.
+func (k *Keeper) timeOf(t time.Time) tiebreak.Time {
+	if t.IsZero() {
+		return 0
 	}
-	if err := errors.Join(os.MkdirAll(string(k.dir), 0o755), os.Chmod(string(k.dir), 0o755), atomicfile.SyncDir(k.local.State)); err != nil {
-		return err
-	}
-	entries, err := os.ReadDir(string(k.dir))
-	for _, e := range entries {
-		if etcd.ValidName(e.Name()) {
-			k.used[e.Name()], _ = k.dir.Claim(e.Name())
-		}
-	}
-	return err
+	return tiebreak.Time(k.uptime + t.Sub(k.began))
 }
 
-// saveHolds is called with k.mu held.
-func (k *Keeper) saveHolds() error {
-	return local.SaveJSON(filepath.Join(k.local.Run, heldFile), k.held)
-}
+var errNoCluster = errors.New("this host is in no cluster")
 
-// Held returns the reservation that this server may use for a VM. It is empty if there is none.
-func (k *Keeper) Held(vm string) registry.Claim {
+// step tells the server of an event, and stores what it must remember. Nothing may rely on the event if that fails.
+func (k *Keeper) step(event func(*tiebreak.Server, tiebreak.Time)) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if h := k.held[vm]; h != nil {
-		return h.Claim
-	}
-	return registry.Claim{}
+	return k.stepLocked(event)
 }
 
-// isUsed reports whether the owner of a claim may have continued alone. k.mu is held.
-func (k *Keeper) isUsed(vm string, cl registry.Claim) bool {
-	used, exists := k.used[vm]
-	return exists && (used == cl.Alone() || used.Epoch == 0 && cl.Reserved)
+func (k *Keeper) stepLocked(event func(*tiebreak.Server, tiebreak.Time)) error {
+	now, name := k.timeOf(time.Now()), k.Records.Self()
+	if name == "" {
+		return errNoCluster
+	}
+	if k.server == nil || k.server.Name() != name {
+		k.server = tiebreak.New(name, now, k.memory.Memory, k.used)
+	}
+	event(k.server, now)
+	defer k.stepped.Raise()
+	k.memory.Memory = k.server.Memory()
+	return k.store()
 }
 
-// stateOf asks the owner of a claim for its state. It is empty unless that process answers here, in that epoch.
-func (k *Keeper) stateOf(vm string, cl registry.Claim) string {
-	if p, runs := k.table.ReplicaOf(vm); runs && p.Token == cl.Owner {
-		if status, err := p.Client.Status(); err == nil && status.Epoch == cl.Epoch {
-			return status.State
-		}
-	}
-	return ""
-}
-
-// Use lets the primaries continue that wait for an epoch which they have reserved. It needs no etcd.
-func (k *Keeper) Use(ctx context.Context) error {
-	var all errgroup.Group
-	for _, p := range k.table.Replicas() {
-		if cl := k.Held(p.VM); cl.Reserved {
-			all.Go(func() error { return k.use(ctx, p.VM, cl) })
-		}
-	}
-	return all.Wait()
-}
-
-func (k *Keeper) use(ctx context.Context, vm string, cl registry.Claim) error {
-	if k.stateOf(vm, cl) != control.Claiming || !k.endPromise(ctx, vm) {
-		return nil
-	}
+// act is step, and also begins the actions that are due.
+func (k *Keeper) act(ctx context.Context, event func(*tiebreak.Server, tiebreak.Time)) error {
 	k.mu.Lock()
-	h := k.held[vm]
-	allowed := h != nil && h.Claim == cl && h.isFree()
-	if allowed {
-		k.used[vm] = cl.Alone()
+	defer k.mu.Unlock()
+	var actions []tiebreak.Action
+	unstored := k.stepLocked(func(s *tiebreak.Server, now tiebreak.Time) { event(s, now); actions = s.Actions() })
+	for _, a := range actions {
+		work := k.begin(ctx, a, unstored)
+		k.Local.Go(func() {
+			if o := work(); ctx.Err() == nil {
+				_ = k.act(ctx, func(s *tiebreak.Server, now tiebreak.Time) { s.Done(now, a, o) }) // Keep reports a file that can't be written
+			}
+		})
 	}
-	k.mu.Unlock()
-	if !allowed {
+	return unstored
+}
+
+// Keep is the pass of the controller.
+func (k *Keeper) Keep(ctx context.Context) error {
+	if k.Records.Self() == "" {
 		return nil
 	}
-	k.local.Log.Info("the primary holds the tie-breaker, and continues alone", "vm", vm, "epoch", cl.Epoch+1)
-	return k.dir.Give(vm, cl.Alone())
+	sight := k.look()
+	return k.act(ctx, func(s *tiebreak.Server, now tiebreak.Time) {
+		sight.Device = k.aim()
+		s.See(now, sight)
+		if pause, timely := s.Outlook(); sight.Device.Ready {
+			k.Devices.SetOutlook(time.Duration(pause).Round(time.Second), !timely)
+		} else {
+			k.Devices.SetOutlook(0, false)
+		}
+		if s.IsHurried(now) {
+			k.hurry()
+		}
+	})
+}
+
+// hurryEvery is the time between two passes while clients may be waiting.
+const hurryEvery = 100 * time.Millisecond
+
+// hurry asks for a pass at the next multiple of hurryEvery, so that further calls add no passes.
+func (k *Keeper) hurry() {
+	time.AfterFunc(time.Until(time.Now().Truncate(hurryEvery).Add(hurryEvery)), k.Due.Raise)
+}
+
+// releaseTime is how long a handover waits for the release of a reservation.
+const releaseTime = 5 * time.Second
+
+var errReserved = errors.New("the tie-breaker could not be released, because the other server or etcd does not answer: try again in half a minute")
+
+// PrepareHandover releases a VM's reservation. The next primary makes its own.
+func (k *Keeper) PrepareHandover(vm string) error {
+	stepped, stop := controller.Listen(&k.stepped)
+	defer stop()
+	owner := k.Records.Newest().Claims[vm].Owner
+	if err := k.step(func(s *tiebreak.Server, now tiebreak.Time) { s.PrepareHandover(now, owner) }); err != nil {
+		return err
+	}
+	k.Due.Raise()
+	for limit := time.After(releaseTime); !k.mayHandOver(vm); {
+		select {
+		case <-stepped:
+		case <-limit:
+			return errReserved
+		}
+	}
+	return nil
+}
+
+func (k *Keeper) mayHandOver(vm string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.server.MayHandOver(vm)
+}
+
+// IsFencing reports whether an order to switch the other server off is under way.
+func (k *Keeper) IsFencing() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.memory.Order != 0
 }

@@ -3,76 +3,98 @@
 package ties
 
 import (
-	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
+	"net/url"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/etcd/etcdtest"
+	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/tiebreak"
 	"tandem/internal/host/site"
 )
 
-// A write without an answer may or may not be stored. So neither this daemon nor the next may use the reservation after one.
-func TestUnansweredWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server, lh := etcdtest.New(t), &local.Host{Options: local.Options{State: t.TempDir(), Run: t.TempDir(), Log: slog.New(slog.DiscardHandler)}}
-		c, rc := server.Client(t, "a", ""), records.NewRecords(lh)
-		rc.SetSettings(&local.Settings{Name: "a"})
-		k := NewKeeper(lh, rc, nil, nil)
-		if err := c.TakeEpoch(t.Context(), "db", 1, "primary"); err != nil {
-			t.Fatal(err)
+func newKeeper(t *testing.T, name string) *Keeper {
+	lh := &local.Host{Options: local.Options{State: t.TempDir(), Run: t.TempDir(), Log: slog.New(slog.DiscardHandler), System: system.Linux{}}}
+	rc := records.NewRecords(lh)
+	rc.SetSettings(&local.Settings{Name: name})
+	return NewKeeper(Parts{SurvivingClaims: func(_ string, cl registry.Claim) []registry.Claim { return []registry.Claim{cl} }, Local: lh, Records: rc, Table: processes.NewTable(lh, rc, nil, nil), Health: health.NewMonitor(lh, rc)})
+}
+
+// A daemon of release 0.9 has left the holds, asks without a term, and answers without one. All formats are as it knows them.
+func TestBesideRelease09(t *testing.T) {
+	const claim = `{"epoch":3,"owner":"p","disk":3,"node":"a","reserved":true}`
+	k := newKeeper(t, "a")
+	path := filepath.Join(k.Local.Run, heldFile)
+	if err := errors.Join(os.WriteFile(path, []byte(`{"db": {"claim": `+claim+`, "promised": false}}`), 0o600), k.Load()); err != nil {
+		t.Fatal(err)
+	}
+	answer, err := k.Promise(t.Context(), nil)
+	old, _ := json.Marshal(answer)
+	if left, _ := os.ReadFile(path); err != nil || string(old) != `{"db":`+claim+`}` || string(left) != `{"db":{"claim":`+claim+`,"promised":true}}` {
+		t.Errorf("it answers %s, %v, and leaves %s", old, err, left)
+	}
+	asked := tiebreak.Term{Turn: 9 * tiebreak.Second, Promise: 70 * tiebreak.Second}
+	answer, _ = k.Promise(t.Context(), url.Values{"turn": {"9s"}, "promise": {"70s"}})
+	current, _ := json.Marshal(answer)
+	for text, want := range map[string]tiebreak.Term{string(old): tiebreak.OldTerm, string(current): asked} {
+		if p, err := parsePromise([]byte(text), asked); err != nil || p.Term != want || len(p.Claims) != 1 || p.Claims["db"].Epoch != 3 {
+			t.Errorf("%s is read as %+v, %v", text, p, err)
 		}
-		for at, step := range []struct {
-			write    func(context.Context, *etcd.Client, *registry.Snapshot, string) error
-			answered bool
-		}{{k.reserve, false}, {k.reserve, true}, {k.release, false}} {
-			server.Down.Store(false)
-			s, err := c.Load(t.Context())
-			server.Down.Store(!step.answered)
-			failed, next := step.write(t.Context(), c, s, "db"), NewKeeper(lh, rc, nil, nil)
-			if err := errors.Join(err, next.Load()); err != nil || (failed == nil) != step.answered {
-				t.Fatal(at, err, failed)
-			}
-			if k.Held("db").Reserved != step.answered || next.Held("db") != k.Held("db") {
-				t.Errorf("step %d: the daemon holds %+v, and the next one %+v", at, k.Held("db"), next.Held("db"))
-			}
+	}
+}
+
+// The other server can't bind this one for ever, and no promise is made that the next daemon would not know of.
+func TestRefusedPromises(t *testing.T) {
+	k := newKeeper(t, "a")
+	for _, query := range []string{"turn=1s", "turn=1s&promise=1h", "turn=-1s&promise=1s", "turn=1s&promise=soon"} {
+		values, _ := url.ParseQuery(query)
+		if _, err := k.Promise(t.Context(), values); !errors.As(err, new(client.Failure)) {
+			t.Errorf("%s: %v", query, err)
 		}
-	})
+	}
+	k.Local.Run = filepath.Join(k.Local.Run, "missing")
+	if _, err := k.Promise(t.Context(), nil); err == nil {
+		t.Error("a promise is made that could not be stored")
+	}
 }
 
 // The planner may start a VM as soon as its reservation is gone. So that lasts until the records no longer call the idle disks current.
 func TestOverruleWaitsForReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		lh := &local.Host{Options: local.Options{State: t.TempDir(), Run: t.TempDir(), Log: slog.New(slog.DiscardHandler)}}
-		c, rc := etcdtest.New(t).Client(t, "b", ""), records.NewRecords(lh)
-		rc.SetSettings(&local.Settings{Name: "b"})
-		k := NewKeeper(lh, rc, nil, processes.NewTable(lh, rc, nil, nil))
+		k := newKeeper(t, "b")
+		k.client = etcdtest.New(t).Client(t, "b", "")
 		load := func() *registry.Snapshot {
-			s, err := c.Load(t.Context())
+			s, err := k.client.Load(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			return s
 		}
 		claim, disk := registry.Claim{Epoch: 1, Owner: "primary", Node: "a", Reserved: true}, site.NewReplicated()
-		if err := c.ReplaceClaim(t.Context(), load(), "db", claim); err != nil {
+		if err := k.client.ReplaceClaim(t.Context(), load(), "db", claim); err != nil {
 			t.Fatal(err)
 		}
-		v := client.VM{Name: "db", Spec: client.Spec{Disks: []client.Disk{client.Disk(disk)}}}
 		for _, reported := range [][]registry.Claim{{claim}, nil} {
 			s, files := load(), registry.DiskFiles{Disks: map[string]registry.DiskFile{disk: {}}, Claims: reported}
 			s.Nodes, s.Storage = []client.Node{{Name: "b"}}, map[string]registry.Storage{"b": {VMs: map[string]registry.DiskFiles{"db": files}}}
-			err := k.overrule(t.Context(), c, s, v)
-			if got := load().Claims["db"].Reserved; err != nil || got != (reported != nil) {
+			s.VMs, k.view = []client.VM{{Name: "db", Spec: client.Spec{Disks: []client.Disk{client.Disk(disk)}}}}, s
+			err := k.write(t.Context(), tiebreak.Action{Kind: tiebreak.Overrule, VM: "db", Claim: registry.Claim{Epoch: 1, Owner: "primary", Node: "a"}})
+			if got := load().Claims["db"].Reserved; got != (reported != nil) || errors.Is(err, etcd.ErrChanged) != got {
 				t.Errorf("the disks are current for %v, and the reservation remains: %v; %v", reported, got, err)
 			}
 		}
+		k.Local.Wait()
 	})
 }

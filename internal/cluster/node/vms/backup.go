@@ -3,6 +3,7 @@
 package vms
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,31 @@ func (cr *Creator) Backup(ctx context.Context, key seal.PublicKey) (client.Backu
 	if err != nil {
 		return client.Backup{}, err
 	}
+	b := definitionsOf(s)
+	if err := cr.backUpSecrets(ctx, c, s, &b, key); err != nil {
+		return client.Backup{}, err
+	}
+	b.Variables, err = cr.backUpVariables(ctx, b.VMs)
+	return b, err
+}
+
+// BackupOf is Backup for records that are no longer in etcd. It has no secrets.
+func BackupOf(d *etcd.Dump) (client.Backup, error) {
+	s, err := d.Snapshot()
+	if err != nil {
+		return client.Backup{}, err
+	}
+	b := definitionsOf(s)
+	b.Variables = map[string]client.Variables{}
+	for _, v := range b.VMs {
+		if specs.BootsPCFirmware(v.Spec) {
+			b.Variables[v.Name] = d.Variables(v.Name)
+		}
+	}
+	return b, nil
+}
+
+func definitionsOf(s *registry.Snapshot) client.Backup {
 	b := client.Backup{Version: client.BackupVersion, Made: time.Now().UTC(), Cluster: s.Identity.ID, Epochs: map[string]uint64{}, VMs: []client.VM{}, Tokens: []client.APIToken{}, Schedules: map[string]client.Schedule{}, Copies: map[string]int{},
 		Verifications: map[string]client.VerifyScheduleRequest{}}
 	for _, v := range s.VMs {
@@ -58,11 +84,7 @@ func (cr *Creator) Backup(ctx context.Context, key seal.PublicKey) (client.Backu
 	for _, id := range slices.Sorted(maps.Keys(s.Tokens)) {
 		b.Tokens = append(b.Tokens, s.Tokens[id])
 	}
-	if err := cr.backUpSecrets(ctx, c, s, &b, key); err != nil {
-		return client.Backup{}, err
-	}
-	b.Variables, err = cr.backUpVariables(ctx, b.VMs)
-	return b, err
+	return b
 }
 
 // Restore creates one VM or token from a backup.
@@ -83,10 +105,10 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 	if err := s.Free(old.Name); err != nil {
 		return nil, api.Fail(http.StatusConflict, err)
 	}
-	if err := stores.CheckUnused(ctx, s, old.Name, old.Spec.Disks...); err != nil {
+	if err := cmp.Or(specs.CheckRoute(s, old), stores.CheckUnused(ctx, s, old.Name, old.Spec.Disks...)); err != nil {
 		return nil, err
 	}
-	epoch := min(q.Epoch, maxEpoch) + failovers
+	epoch := min(q.Epoch, maxEpoch) + observe.RestoreEpochs
 	for _, d := range old.Spec.Disks {
 		newest, err := stores.Inherit(ctx, q.Cluster, old.Name, d.Address(), q.Force)
 		if err != nil {
@@ -118,15 +140,21 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 
 // restoreReplicated gives a restored VM the newest copy of its replicated disks that the hosts have.
 func (cr *Creator) restoreReplicated(ctx context.Context, s *registry.Snapshot, v client.VM, had int, start bool) (client.VM, error) {
+	setPower := func(v *client.VM) { v.Power, v.Asked = start, v.Revision }
 	host, err := newestCopy(s, v, had)
 	if err != nil {
+		if start { // no copy is current, so it can't start, and the status shows it as down
+			if _, err := cr.records.Change(ctx, v.Name, setPower); err != nil {
+				return v, err
+			}
+		}
 		return v, api.Refuse("the definition is restored, but the VM stays off: %w. Choose a copy from 'tandem disk list' with "+
 			"'tandem start %s --from-stale HOST', or restore a snapshot", err, v.Name)
 	}
 	if err := cr.filler.DiskJobAt(ctx, s, host, v.Name, disks.DiskJob{Adopt: true}); err != nil {
 		return v, err
 	}
-	return cr.records.Change(ctx, v.Name, func(v *client.VM) { v.Power, v.Asked = start, v.Revision })
+	return cr.records.Change(ctx, v.Name, setPower)
 }
 
 // restoreNotes restores the records that are kept beside a VM. Its snapshots were on the old hosts.
@@ -140,10 +168,7 @@ func restoreNotes(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v c
 	return err
 }
 
-const (
-	failovers = 1000    // that a VM may have had since its backup was made
-	maxEpoch  = 1 << 40 // of a backup that is believed
-)
+const maxEpoch = 1 << 40 // of a backup that is believed
 
 func restoreToken(ctx context.Context, c *etcd.Client, t client.APIToken) error {
 	if _, ok := access.TokenOf(t); !ok || t.ID == "" || !etcd.ValidName(t.ID) {

@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // backUpSecrets lists in a backup all that has a secret. With a key, it also adds those things, encrypted.
@@ -29,7 +30,7 @@ func (cr *Creator) backUpSecrets(ctx context.Context, c *etcd.Client, s *registr
 		unreadable = cmp.Or(unreadable, err)
 		return secret
 	}
-	all := client.BackupSecrets{Targets: ledger.AllTargets(), FenceDevices: map[string]client.FenceDevice{}}
+	all := client.BackupSecrets{Targets: ledger.AllTargets(), FenceDevices: map[string]client.FenceDevice{}, AddressAgents: map[string][]client.AddressAgent{}}
 	for _, h := range s.Nodes {
 		if d, exists := s.FenceDevices[h.Name]; exists {
 			all.FenceDevices[h.Name], err = d.Open(cr.records.OpenSecret)
@@ -43,6 +44,13 @@ func (cr *Creator) backUpSecrets(ctx context.Context, c *etcd.Client, s *registr
 			ArchiveSettings: client.ArchiveSettings{Proxy: new(open(a.Proxy)), UploadRate: &a.UploadRate, DownloadRate: &a.DownloadRate, Interval: &a.Interval}})
 	}
 	for _, v := range b.VMs {
+		card, _ := vmspec.Route(v.Spec)
+		for _, address := range card.Addresses {
+			if a := s.AgentOf(v, address); a.ID != "" {
+				whole, err := a.Open(cr.records.OpenSecret)
+				all.AddressAgents[v.Name], unreadable = append(all.AddressAgents[v.Name], whole), cmp.Or(unreadable, err)
+			}
+		}
 		for _, name := range slices.Sorted(maps.Keys(s.SecretsOf(v))) {
 			all.Checks = append(all.Checks, client.VMSecret{VM: v.Name, SecretRequest: client.SecretRequest{Name: name, Value: open(s.SecretsOf(v)[name].Value)}})
 		}

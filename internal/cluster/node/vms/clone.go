@@ -39,6 +39,7 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 	if q.Append != nil {
 		v.Spec.Append, warnings = *q.Append, nil
 	}
+	warnings = append(warnings, specs.LostRoute(v, old.Spec)...)
 	slots, err := cloneDisks(ctx, &v.Spec, old.Name, q)
 	if err == nil {
 		specs.DropDrives(&v.Spec)
@@ -48,6 +49,9 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 		return client.VM{}, api.Fail(http.StatusBadRequest, err)
 	}
 	if err := observe.CheckFree(s, v.Name); err != nil {
+		return client.VM{}, err
+	}
+	if err := checkRoom(s, v); err != nil && q.Start {
 		return client.VM{}, err
 	}
 	if len(q.Networks) > 0 {

@@ -96,7 +96,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 		return nil, err
 	}
 	v := client.VM{Name: q.Name, Revision: 1, Asked: 1, Power: q.Start, FT: q.FT, Made: time.Now().UTC(), Spec: q.Spec}
-	if err := specs.CheckMACs(s, v); err != nil {
+	if err := cmp.Or(specs.CheckRoute(s, v), specs.CheckMACs(s, v)); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(observe.CheckBackups(s, v.Spec), checkRelease(s, v.Spec, client.Spec{}),
@@ -113,6 +113,9 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 		return cr.reporter.TryVM(s, v)
 	}
 	if err := observe.CheckFree(s, v.Name); err != nil {
+		return nil, err
+	}
+	if err := checkRoom(s, v); err != nil && q.Start && len(replicated) > 0 { // other VMs wait for room
 		return nil, err
 	}
 	host := cmp.Or(adopted.host, cr.records.Self())
@@ -171,6 +174,9 @@ func (cr *Creator) firstFilling(v client.VM, made []int) (disks.Filling, error) 
 
 // register enters a new VM in the records, with its disks and certificates.
 func (cr *Creator) register(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+	if err := specs.CheckRoute(s, v); err != nil { // a rewind has checked that long ago
+		return err
+	}
 	if err := stores.Acquire(ctx, s, v.Name, v.Spec.Disks...); err != nil {
 		return err
 	}

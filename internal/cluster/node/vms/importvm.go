@@ -92,7 +92,10 @@ func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q clien
 		dropped = specs.MakeSecond(&p.vm, h.VM, q.Networks)
 	} else if len(q.Networks) > 0 {
 		spec.SetNetworks(q.Networks)
+	} else {
+		specs.UnplugRoute(&p.vm) // the original may still run in another cluster
 	}
+	dropped = append(dropped, specs.LostRoute(p.vm, d.Spec)...)
 	warnings, err := p.chooseDisks(q.Disks, h.Disks())
 	if err == nil {
 		err = specs.CheckStored(client.CreateRequest{Name: done.VM, Spec: *spec})

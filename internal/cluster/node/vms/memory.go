@@ -10,6 +10,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/image"
 	"tandem/internal/machine/event"
@@ -34,6 +35,22 @@ func (cr *Creator) checkNewSize(s *registry.Snapshot, v client.VM) error {
 		if err := checkHostsFit(hosts, v.Spec); err != nil {
 			return noRoomError{err}
 		}
+	}
+	return nil
+}
+
+// checkRoom refuses a new VM that is to start at once, if the other VMs leave no server room for it.
+func checkRoom(s *registry.Snapshot, v client.VM) error {
+	var most int64
+	for _, h := range s.Nodes {
+		if !h.Witness {
+			most = max(most, observe.RoomOn(s, h.Name))
+		}
+	}
+	hosts, silent := hostsOf(s)
+	if need := v.Spec.Memory + cluster.DefaultPolicy().Overhead; most < need && silent == "" && len(hosts) > 0 {
+		return api.Refuse("%s needs %dM of memory with what tandem uses beside it, and no server has more than %dM left: stop a VM, or offer more with tandem node --memory",
+			v.Name, need>>20, most>>20)
 	}
 	return nil
 }

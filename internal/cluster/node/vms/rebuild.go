@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"time"
 
-	"tandem/internal/cluster"
-
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
@@ -34,9 +32,9 @@ func (cr *Creator) CheckRebuild(ctx context.Context, s *registry.Snapshot, r Reb
 	if err != nil || plan == nil || !plan.start {
 		return err
 	}
-	need, self := plan.vm.Spec.Memory+cluster.DefaultPolicy().Overhead, cr.records.Self()
-	if a, heard := s.Alive[self]; heard && a.Free < need {
-		return api.Failf(http.StatusConflict, "%s needs %d MiB of memory, and the VMs on %s leave %d MiB: ask another host, or add --start=false", plan.vm.Name, need>>20, self, a.Free>>20)
+	need, self := plan.vm.Spec.Memory+observe.PolicyOf(s).Overhead, cr.records.Self()
+	if _, heard := s.Alive[self]; heard && observe.RoomOn(s, self) < need {
+		return api.Failf(http.StatusConflict, "%s needs %d MiB of memory, and the VMs on %s leave %d MiB: ask another host, offer more with tandem node --memory, or add --start=false", plan.vm.Name, need>>20, self, observe.RoomOn(s, self)>>20)
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import { statePill } from "./health.js";
 
 const questions = { guest_answers: "Guest answers", failover_works: "Failover works" };
 const tests = { frames: "test frames", disk: "flushed write", arbiter: "write to etcd", link: "link to the primary", address: "ARP or NDP", ping: "ping", port: "service port", check: "check",
-  unique: "no duplicate address", neighbour: "ARP to a neighbour", "full-size": "full-sized ARP", "guest-mac": "ARP as the guest", broadcasts: "neighbours' broadcasts" };
+  unique: "no duplicate address", neighbour: "ARP to a neighbour", "full-size": "full-sized ARP", "guest-mac": "ARP as the guest", witness: "the witness's probes", broadcasts: "neighbours' broadcasts" };
 
 // An age changes in place, so that nothing around it loses the focus or a selection.
 const times = new WeakMap();

@@ -32,7 +32,7 @@ const boot = (v) => confirm({ title: `Boot order of ${v.name}`, yes: "Save", tex
   act: (q) => set(v, q) });
 
 const cards = (v) => confirm({ title: `Network cards of ${v.name}`, yes: "Save",
-  text: ["Write one card on each line, as for --network. For example: tap:fw1,bridge=br0,vlan=20 or switch:10.0.0.9:7077"],
+  text: ["Write one card on each line, as for --network. For example: route:10.0.0.50, tap:fw1,bridge=br0,vlan=20 or switch:10.0.0.9:7077"],
   fields: [h("label", { class: "wide" }, "Cards", h("textarea", { name: "cards", id: "ask-cards", rows: 4, spellcheck: "false" }, networksOf(v.spec).join("\n")))],
   act(q) {
     const [network = "none", ...more] = q.cards.split(/\s+/).filter(Boolean);

@@ -70,7 +70,7 @@ function section(a, from) {
 
 function summary(r) {
   const row = ({ vm, seconds: s, outages, pauses }) => [vm, share(s.served, s), share(s.protected, s), length(s.down), length(s.unobserved), length(s.off),
-    String(outages.filter((o) => o.state === "down").length), String(pauses.filter((p) => p.kind !== "move").length)];
+    String(outages.filter((o) => o.state === "down").length), String(pauses.filter((p) => p.kind !== "move" && !p.in_outage).length)];
   return h("section", { class: "card", id: "report-summary" },
     h("p", { class: "muted" }, `From ${stamp(r.from)} to ${stamp(r.to)} (UTC${/[+-]\d\d:\d\d$/.exec(r.to) || ""}). The shares are of the time in which a VM should have run.`),
     r.vms.length ? table(["VM", "Served", "Protected", "Down", "Unobserved", "Off", "Outages", "Failures spared"], r.vms.map(row)) : h("p", {}, "There are no VMs."));

@@ -7,8 +7,8 @@
 //	waiting requests                 what the replica does
 //	none or one                      passes each input and output on at once
 //	several                          keeps new inputs outside for a while, so that they share an interrupt
-//	several, again and again (load)  also collects the guest's frames only now and then, leaves the
-//	                                 system calls to another thread, and hashes less often
+//	several, again and again (load)  also collects the guest's frames only now and then, and leaves
+//	                                 the system calls to another thread
 //
 // A TCP connection has a request waiting from when the guest receives data on it until the guest sends data
 // on it. Each UDP datagram is a request, and any datagram that is sent answers one. A disk completion waits until
@@ -35,16 +35,13 @@ const (
 	// CollectEvery is how long a muted guest runs before its frames are collected. If it ran until all
 	// requests were answered, the guest and its clients would take turns instead of working at the same time.
 	CollectEvery = 250 * ft.Microsecond
-	// RarerHashes is how many times less often a loaded guest is hashed. Each of its outputs already shows that the
-	// backup is at the same step, whereas each hash write-protects pages that it uses all the time.
-	RarerHashes = 5
 )
 
 // Plan is what a replica is to do for now.
 type Plan struct {
 	Hold   bool    // leave new inputs with the devices
 	Mute   bool    // do not stop the guest for each frame that it sends
-	Loaded bool    // have another thread make the system calls, and hash less often
+	Loaded bool    // have another thread make the system calls
 	Until  ft.Time // ask again by then
 }
 

@@ -32,11 +32,11 @@ type engine struct {
 	checked checkedPages
 	watches bool // the guest has used a page with a data breakpoint
 
-	promotion promotion
-	kernel    kernelMMU
-	pins      pinnedKernel
-	settled   settledKernel
+	kernel  kernelMMU
+	pins    pinnedKernel
+	settled settledKernel
 
+	release  func(unused []byte) // or nil: see OnFlush
 	observer core.Observer
 	singles  [isa.NumOps]uint64 // how often translated code left each operation to the interpreter
 }
@@ -95,6 +95,9 @@ func (e *engine) startDirect(mmu core.MMU) {
 		}
 	}
 }
+
+// OnFlush sets a function that gets the part of each code cache that a flush has emptied. It may change those bytes.
+func (s *System) OnFlush(release func(unused []byte)) { s.engine.release = release }
 
 // Observe reports to o the thunks that all translations share, and every translation made from now on.
 func (s *System) Observe(o core.Observer) {
@@ -165,6 +168,7 @@ func (e *engine) beginRun(step event.Step) {
 			e.flushCode()
 		}
 		e.followWorkload()
+		e.settleAtRest(step)
 	}
 	if e.kernel.busy = 0; e.settled.retranslate {
 		e.retranslateKernel()

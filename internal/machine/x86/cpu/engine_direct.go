@@ -3,16 +3,20 @@
 package cpu
 
 import (
+	"tandem/internal/machine/event"
 	"tandem/internal/machine/mem"
 	"tandem/internal/machine/x86/direct"
 	"tandem/internal/machine/x86/isa"
 	"tandem/internal/machine/x86/jit"
 )
 
-// A program that has been busy for a while runs as direct code, with the host's MMU. If page faults cost more
-// than the mapping saves, the program returns to the software TLB for a while.
+// A program that has been busy for a while runs as direct code, with the host's MMU. The host must first map its
+// pages, and a program that ends soon afterwards never earns that back. Nobody knows when it will end, but its misses
+// of the software TLB show what the mappings will cost. So it waits until direct code would have saved that much
+// already, in steps and in traces that are translated in vain. If page faults then cost more than the mapping saves,
+// the program returns to the software TLB for a while.
 
-// DirectAfter is the number of steps after which a program runs as direct code. Tests set it to 0, which also
+// DirectAfter is the least number of steps after which a program runs as direct code. Tests set it to 0, which also
 // removes the wait after a fallback.
 var DirectAfter int64 = 2 << 20
 
@@ -20,6 +24,7 @@ var DirectAfter int64 = 2 << 20
 const (
 	firstCredit = 64 << 20 // the net loss after which a program falls back: some tens of milliseconds
 	blockCost   = 1000     // for each block that is interpreted because direct code may not run
+	traceCost   = 3000     // for each instruction that becomes part of a trace, and will be translated again as direct code
 	missCost    = 1000     // for each miss of the software TLB, which direct code would avoid
 )
 
@@ -27,10 +32,16 @@ const (
 type account struct {
 	direct    bool  // the program runs as direct code
 	steps     int64 // if direct, the credit that it has left; otherwise its progress toward DirectAfter
-	gained    int64 // the steps that it has run as direct code, less their costs
-	delayed   bool  // it has passed DirectAfter, and waits: see promotion
 	fallbacks uint8 // how often it has fallen back to the software TLB
+
+	translated int64                   // its instructions that became traces
+	began      event.Step              // at which it used its first page
+	mappings   int64                   // about so many the host would have made for it by now
+	mapped     [mappedBits / 64]uint64 // their addresses, hashed
 }
+
+// mappedBits also bounds the count of mappings, and so the wait of a large program.
+const mappedBits = 1 << 14
 
 // addSteps counts steps that ran with the software TLB.
 func (a *account) addSteps(steps uint64) {
@@ -39,10 +50,29 @@ func (a *account) addSteps(steps uint64) {
 	}
 }
 
+// addPage counts a page that the software TLB has loaded, by its address and its offset in RAM. One mapping covers a
+// whole folio or huge page, and the pages of those have the same place in it on both sides.
+func (a *account) addPage(now event.Step, vpage, off uint64) {
+	const folio, hugePage = 64 << 10, 2 << 20
+	if a.mappings == 0 {
+		a.began = now
+	}
+	switch {
+	case (vpage^off)%hugePage == 0:
+		vpage -= vpage % hugePage
+	case (vpage^off)%folio == 0:
+		vpage -= vpage % folio
+	}
+	i := vpage * 0x9e3779b97f4a7c15 >> 32 % mappedBits
+	if word, bit := &a.mapped[i/64], uint64(1)<<(i%64); *word&bit == 0 {
+		*word |= bit
+		a.mappings++
+	}
+}
+
 // addGain counts steps that ran as direct code, less their costs. The program falls back when its credit is
 // used up.
 func (a *account) addGain(steps int64) {
-	a.gained += steps
 	if a.steps = min(a.steps+steps, a.credit()); a.steps < 0 {
 		a.fallBack()
 	}
@@ -72,10 +102,32 @@ func (c *CPU) directAfter() int64 {
 	return DirectAfter
 }
 
+// longestWait is how many times DirectAfter a program waits at most.
+const longestWait = 256
+
+// coldWait is how many times DirectAfter a program runs before its traces count. Most programs of a boot are cold, and end sooner.
+const coldWait = 8
+
+// ageShare is the part of the machine's steps that counts for a program which shares the vCPU with many others. Such a program
+// is likely to be a server's worker, and to live long.
+const ageShare = 4
+
+// hasEarnedMappings reports whether the current program has cost as many steps as its mappings would. Each takes a fault,
+// and about as much again later, when it is changed and removed.
+func (e *engine) hasEarnedMappings(c *CPU) bool {
+	a, prices := &c.ctx.account, e.direct.Prices()
+	steps := a.steps
+	if steps/coldWait >= c.directAfter() {
+		steps += a.translated * traceCost
+	}
+	steps = max(steps, int64(c.Step()-a.began)/ageShare)
+	return steps >= a.mappings*2*(prices.Fault+prices.Map) || steps/longestWait >= c.directAfter()
+}
+
 // usesDirect reports whether the current program runs as direct code, and promotes it if it is due.
 func (e *engine) usesDirect(c *CPU) bool {
 	x := c.ctx
-	if x.account.direct || x.account.steps < c.directAfter() || !e.directAllowed(c) || !e.promotion.due(&x.account, c.directAfter()) {
+	if x.account.direct || x.account.steps < c.directAfter() || !e.directAllowed(c) || !e.hasEarnedMappings(c) {
 		return x.account.direct
 	}
 	if x.space == nil {
@@ -160,7 +212,6 @@ func (x *context) Ended() {
 	if x.account.steps != 0 {
 		x.sys.engine.flush.ended++
 	}
-	x.sys.engine.promotion.ended(&x.account)
 	if x.space != nil {
 		x.space.Close()
 	}

@@ -74,6 +74,9 @@ func (r *flushPolicy) due(steps, insts uint64) bool {
 // begin is called when the cache is flushed.
 func (r *flushPolicy) begin(insts uint64) { r.atLastFlush, r.threshold = insts, 0 }
 
+// expectWorkload says that the code which is translated next is not that of a steady workload yet.
+func (r *flushPolicy) expectWorkload(insts uint64) { r.threshold = insts + minFlushInsts }
+
 // followWorkload is called before each run. Once the guest has settled, it has the kernel translated again if
 // that is worth a try, and otherwise flushes the cache if that is due.
 func (e *engine) followWorkload() {

@@ -46,6 +46,7 @@ func (e *engine) findTrace(c *CPU, va uint64, missed bool) (code uintptr, status
 		return 0, stillCold
 	}
 	if code = cp.translation(off, v); code == 0 {
+		insts := e.jit.Stats.Insts
 		if status = e.translateIfHot(cp, va, v); status == untranslatable {
 			code = e.findStraddler(c, va, cp, v)
 		} else if status == translatedNow {
@@ -54,6 +55,7 @@ func (e *engine) findTrace(c *CPU, va uint64, missed bool) (code uintptr, status
 		if code == 0 {
 			return 0, status
 		}
+		c.ctx.account.translated += int64(e.jit.Stats.Insts - insts)
 		e.report(c, va)
 	}
 	if c.ctx.SetVariant(int(v)); missed || v&userMode == 0 || status == untranslatable {
@@ -385,7 +387,14 @@ func (e *engine) flushCode() {
 		return
 	}
 	e.jit.Reset()
+	e.releaseCode(e.jit.Unused())
 	if e.direct != nil {
-		e.direct.Flush()
+		e.releaseCode(e.direct.Flush())
+	}
+}
+
+func (e *engine) releaseCode(unused []byte) {
+	if e.release != nil {
+		e.release(unused)
 	}
 }

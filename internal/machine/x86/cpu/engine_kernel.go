@@ -31,8 +31,6 @@ type kernelMMU struct {
 
 // Costs, in steps as in package direct.
 const (
-	kernelFaultCost   = 6_000
-	kernelChangeCost  = 10_000
 	kernelExcludeCost = 100_000   // for translating a page again
 	kernelTouchCost   = 1_000_000 // for the first mapping in each 2 MiB of RAM
 	kernelMaxBusy     = 6_000_000 // in one run, after which no page is mapped
@@ -88,8 +86,9 @@ func (e *engine) mappedIn(cp *codePage, v variant) jit.Mapped {
 func (e *engine) handleKernelFault(c *CPU, host uint64, stores bool) {
 	k, cp, off := &e.kernel, c.ctx.code(c.rip), uint16(c.rip&mem.PageMask)
 	e.interpretOne(c)
-	k.busy += kernelFaultCost
-	cost := int64(kernelFaultCost)
+	prices := e.direct.Prices()
+	cost := prices.Fault
+	k.busy += cost
 	if k.busy > kernelMaxBusy {
 		e.finishSteps(c) // a backup must finish its run, and in traces each further access would fault
 	} else if weight := e.mapFaulted(c, host, stores); cp != nil && k.countFault(cp.pfn, off, weight, e.traceSteps()) {
@@ -99,7 +98,7 @@ func (e *engine) handleKernelFault(c *CPU, host uint64, stores bool) {
 	changes := k.pages.Changes - k.changes
 	k.changes += changes
 	e.jit.Stats.Mappings += changes
-	if k.charge(cost+int64(changes)*kernelChangeCost, e.traceSteps()) {
+	if k.charge(cost+int64(changes)*prices.Map, e.traceSteps()) {
 		e.unmapKernel()
 	}
 }
@@ -144,7 +143,7 @@ func (e *engine) mapFaulted(c *CPU, host uint64, stores bool) (weight uint8) {
 			k.touched[part] = true
 			k.busy += kernelTouchCost
 		}
-		k.busy += kernelChangeCost
+		k.busy += e.direct.Prices().Map
 		k.pages.Grant(va, off, allowed)
 	}
 	switch has := k.pages.Rights(va); {

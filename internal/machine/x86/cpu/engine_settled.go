@@ -2,9 +2,12 @@
 
 package cpu
 
-import "tandem/internal/machine/mem"
+import (
+	"tandem/internal/machine/event"
+	"tandem/internal/machine/mem"
+)
 
-// When a guest has settled into a steady workload, its kernel is translated again with mapped accesses
+// When a guest rests after its boot, or has settled into a steady workload, its kernel is translated again with mapped accesses
 // (engine_kernel.go) and as pinned traces (engine_pins.go). This file has what both share: they are tried until
 // they cost more than they save, and they rely on the upper half of the address space being the same everywhere.
 
@@ -14,6 +17,11 @@ type settledKernel struct {
 	booting     bool   // unsettle is due before the next run
 	traceSteps  uint64 // at the last check of the workload
 	rights      rights // those of the contexts that the kernel's traces ran in, as far as they matter to the kernel
+
+	ranPrograms bool        // since the reset, so this is no firmware or boot loader
+	rested      bool        // since then
+	restFrom    event.Ticks // when the current second of guest time began
+	restStep    event.Step  // and the step then
 }
 
 // kernelTrial is the account of one of the two ways.
@@ -25,9 +33,9 @@ type kernelTrial struct {
 	fallbacks uint8
 }
 
-// kernelCredit is the net loss after which a trial ends, in steps as in package direct. It covers a few
-// processes that start and end beside a server.
-const kernelCredit = 384 << 20
+// kernelCredit is the net loss after which a trial ends, in steps as in package direct. That is about two seconds,
+// so that scripts and upgrades leave the kernel settled.
+const kernelCredit = 4 << 30
 
 // traceSteps counts the steps that traces have run.
 func (e *engine) traceSteps() uint64 { return e.jit.Stats.Steps - e.jit.Stats.Direct }
@@ -59,6 +67,27 @@ func (e *engine) considerTrials(calm bool, steps uint64) {
 	s.traceSteps = now
 }
 
+// restSteps is how many steps a guest executes in a second of rest, at most. A boot executes about ten times as many.
+const restSteps = 64 << 20
+
+// settleAtRest settles the kernel in the guest's first quiet second. The boot is then over, and the flush delays no client.
+func (e *engine) settleAtRest(step event.Step) {
+	s := &e.settled
+	if s.rested || !s.ranPrograms {
+		return
+	}
+	now := e.sys.Clock.At(step)
+	if now-s.restFrom < event.TicksPerSecond {
+		return
+	}
+	s.rested = s.restStep != 0 && step-s.restStep < restSteps
+	s.restFrom, s.restStep = now, step
+	if s.rested && e.pins.isDue(e.traceSteps()) {
+		e.retranslateKernel()
+		e.flush.expectWorkload(e.jit.Stats.Insts)
+	}
+}
+
 // Settle makes the engine treat the guest as settled before its next run. It changes only the speed.
 func (s *System) Settle() { s.engine.settled.retranslate = s.engine.jit != nil }
 
@@ -75,7 +104,8 @@ func (e *engine) unsettle() {
 	}
 	e.kernel.kernelTrial, e.pins.kernelTrial, e.settled = kernelTrial{}, kernelTrial{}, settledKernel{traceSteps: e.traceSteps()}
 	stats := &e.jit.Stats
-	e.flush = flushPolicy{steps: stats.Steps, insts: stats.Insts, threshold: stats.Insts + minFlushInsts}
+	e.flush = flushPolicy{steps: stats.Steps, insts: stats.Insts}
+	e.flush.expectWorkload(stats.Insts)
 	e.sys.Forget()
 }
 

@@ -230,7 +230,7 @@ func TestMappedKernelFallsBack(t *testing.T) {
 	p := newMappedKernel(t, 0, nil)
 	p.runKernelLoop(incrementAtRBX, upperData+2*page, 1000)
 	k := &p.b.sys.engine.kernel
-	k.credit = 20 * kernelChangeCost
+	k.credit = 20 * p.b.sys.engine.direct.Prices().Map
 	for range 100 {
 		p.both(func(g *fexGuest) { g.sys.RAM.Choose(64, 0) })
 		p.run(100)

@@ -7,53 +7,116 @@ import (
 	"testing"
 
 	"tandem/internal/machine/core"
+	"tandem/internal/machine/event"
 	"tandem/internal/machine/x86/isa"
 )
 
-// Programs that end soon after they would have got the host's MMU seldom get it, and a program that gains from
-// it restores the usual wait.
-func TestPromotionLearnsFromShortPrograms(t *testing.T) {
-	var p promotion
-	run := func(steps, cost int64) (promoted bool) {
-		a := account{steps: steps}
-		if promoted = p.due(&a, DirectAfter); promoted {
-			a = account{direct: true, gained: steps - DirectAfter - p.delay - cost}
+// pricedMMU is a host on which a mapping takes so many nanoseconds.
+type pricedMMU struct {
+	core.MMU
+	price int64
+}
+
+func (m pricedMMU) Price() int64 { return m.price }
+
+// A program gets the host's MMU when it has run for as long as its mappings will take. That is sooner on a host where they are cheap,
+// if other programs have run meanwhile, and if its code is cold.
+func TestProgramEarnsItsMappings(t *testing.T) {
+	for _, c := range []struct {
+		price  int64
+		others event.Step
+		cold   int // instructions
+		direct bool
+	}{{20, 0, 0, true}, {200, 0, 0, false}, {200, 4_000_000, 0, true}, {200, 0, 400, true}} {
+		p := newPair(t, 4<<20, func(m core.MMU) core.MMU { return pricedMMU{m, c.price} })
+		DirectAfter = 5000
+		p.both(func(g *fexGuest) {
+			for i := range uint64(512) {
+				g.place(1<<30 + (511-i)*page) // no two are neighbours in RAM, so each is mapped by itself
+			}
+		})
+		p.execute(touchPages, 1<<30, 2400)
+		p.step += c.others
+		p.execute(slices.Repeat([]byte{0x90}, c.cold), 0, 1000)
+		for range 10 {
+			p.run(10_000)
 		}
-		p.ended(&a)
-		return promoted
-	}
-	promoted := 0
-	for range 2000 {
-		if run(3*DirectAfter, 12<<20) {
-			promoted++
+		if direct := p.b.sys.Stats().Translated.Direct > 0; direct != c.direct {
+			t.Errorf("%+v: the program runs as direct code: %v", c, direct)
 		}
-	}
-	if promoted < 2 || promoted > 20 {
-		t.Errorf("%d of 2000 short programs were promoted", promoted)
-	}
-	if !run(200<<20, 12<<20) || p.delay != 0 {
-		t.Errorf("after a long program the delay is %d", p.delay)
 	}
 }
 
-// The engine counts what an ended program has lost, and makes the next one wait.
-func TestEndedProgramDelaysTheNext(t *testing.T) {
-	p := newPair(t, 4<<20, nil)
-	DirectAfter = 1000
-	p.both(func(g *fexGuest) {
-		for i := range uint64(512) {
-			g.place(1<<30 + (511-i)*page) // no two are neighbours in RAM, so each is mapped by itself
+// A page counts once however often it is missed, and so does a folio or a huge page.
+func TestMappingsAreEstimated(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		shift       uint64 // of RAM against the addresses
+		least, most int64
+	}{{"small pages", page, 950, 1024}, {"folios", 16 * page, 60, 64}, {"huge pages", 512 * page, 2, 2}} {
+		var a account
+		for i := range uint64(3 * 1024) {
+			a.addPage(0, 1<<30+i%1024*page, c.shift+i%1024*page)
 		}
-	})
-	for range 3 {
-		p.execute(touchPages, 1<<30, 2400)
+		if a.mappings < c.least || a.mappings > c.most {
+			t.Errorf("4 MiB in %s count as %d mappings", c.name, a.mappings)
+		}
 	}
-	p.b.ctx.Ended()
-	before := p.b.sys.Stats().Translated.Direct
-	p.execute(nil, 0, 50_000)
-	p.run(50_000)
-	if after := p.b.sys.Stats().Translated.Direct; before == 0 || after != before {
-		t.Errorf("the first program ran %d steps as direct code, and the second %d", before, after-before)
+}
+
+// A flush hands over the memory of all translations, and nothing there is used again.
+func TestFlushReleasesCode(t *testing.T) {
+	const breakpoint = 0xcc
+	for _, after := range []int64{0, never} {
+		p, released := newPair(t, 4<<20, nil), 0
+		DirectAfter = after
+		p.b.sys.OnFlush(func(unused []byte) {
+			released += len(unused)
+			copy(unused, slices.Repeat([]byte{breakpoint}, len(unused)))
+		})
+		for range 20 {
+			p.run(2000)
+			p.b.sys.engine.flushCode()
+		}
+		if size := p.b.sys.Stats().CodeSize; released < 20*(size-1<<20) {
+			t.Errorf("20 flushes of %d bytes have released %d", size, released)
+		}
+	}
+}
+
+// slowClock lets a second pass for each so many steps.
+type slowClock struct {
+	steady
+	perSecond event.Step
+}
+
+func (c slowClock) At(s event.Step) event.Ticks {
+	return event.Ticks(s/c.perSecond) * event.TicksPerSecond
+}
+
+// The kernel settles in the first quiet second after programs have run, and only once. It does not in a boot loader's menu, or while the boot is busy.
+func TestSettlesAtRest(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		programs  bool
+		perSecond event.Step
+		flushes   uint64
+	}{{"at rest", true, restSteps / 4, 1}, {"booting", true, 4 * restSteps, 0}, {"in a menu", false, restSteps / 4, 0}} {
+		p := newPair(t, 4<<20, nil)
+		e := &p.b.sys.engine
+		if e.settled.ranPrograms = false; c.programs {
+			p.execute(incrementAtRBX, lockData, 10)
+		}
+		e.sys.Clock = slowClock{perSecond: c.perSecond}
+		for second := range event.Step(10) {
+			e.settleAtRest(second * c.perSecond)
+		}
+		if e.jit.Stats.Resets != c.flushes || e.pins.on != (c.flushes > 0) {
+			t.Errorf("%s: %d flushes, and the kernel is pinned: %v", c.name, e.jit.Stats.Resets, e.pins.on)
+		}
+		if c.flushes > 0 && e.flush.threshold == 0 {
+			t.Errorf("%s: the code of the first load would not be translated again", c.name)
+		}
 	}
 }
 

@@ -266,6 +266,10 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 		}
 		return
 	}
+	if c.cpl == 3 {
+		c.ctx.account.addPage(c.Step(), vpage, off)
+		c.sys.engine.settled.ranPrograms = true
+	}
 	if (vpage == 0 || vpage == lastPage) && c.mode == isa.Bits32 {
 		return
 	}

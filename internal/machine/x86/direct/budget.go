@@ -20,13 +20,22 @@ const (
 	revalidateCost = 8 // per page
 	instCost       = 500
 	exitCost       = 500
-	faultCost      = 6_000
-	mapCost        = 10_000
-	unmapCost      = 3_000     // per host mapping
 	firstTouchCost = 1_000_000 // for the first mapping in each 2 MiB of RAM
 
 	maxBusy = 6_000_000
 )
+
+// Prices are the costs of the host's work, in steps.
+type Prices struct {
+	Fault, Map int64
+	Unmap      int64 // for each host mapping that goes away
+}
+
+// Prices derives them from the one that the host measures. The others rise and fall with it.
+func (c *Cache) Prices() Prices {
+	steps := 2 * c.mmu.Price()
+	return Prices{Fault: steps * 6 / 10, Map: steps, Unmap: steps * 3 / 10}
+}
 
 // charge adds a cost to the program's account and to that of the current run of the vCPU.
 func (s *Space) charge(cost int64) {

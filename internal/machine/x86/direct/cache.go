@@ -72,8 +72,11 @@ func (c *Cache) Thunks() core.Piece {
 // List passes to f a listing of every run that is translated from now on.
 func (c *Cache) List(f func(*emit.Listing)) { c.tr.OnListing = f }
 
-// Flush makes the Cache drop all translations before it is used again.
-func (c *Cache) Flush() { c.stale = true }
+// Flush makes the Cache drop all translations before it is used again, and returns the memory that held them.
+func (c *Cache) Flush() (unused []byte) {
+	c.stale = true
+	return c.rw[c.thunks.end:]
+}
 
 // full reports whether the next run, or the pages and jump targets that it adds, might not fit.
 func (c *Cache) full() bool {

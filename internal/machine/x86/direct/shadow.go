@@ -207,12 +207,12 @@ func (s *Space) set(b *block, lo, hi int, first Mapping) {
 		}
 	}
 	s.countMappings(b.boundaries(lo, hi) - before)
-	s.charge(mapCost)
+	s.charge(s.cache.Prices().Map)
 	s.cache.stats.Mappings++
 	mmu, host, n := s.cache.mmu, uintptr(b.host)+uintptr(lo)*pageSize, uintptr(hi-lo)*pageSize
 	switch {
 	case first == 0:
-		s.charge(unmapCost * int64(before))
+		s.charge(s.cache.Prices().Unmap * int64(before))
 		s.refused = !mmu.Unmap(host, n)
 	case same:
 		s.refused = !mmu.Protect(host, n, first&Stores != 0)

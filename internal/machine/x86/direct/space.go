@@ -108,7 +108,7 @@ func (s *Space) zone(va uint64) (offset uint64, ok bool) {
 	s.zones = slices.Insert(s.zones, s.zonesUpTo(z.host), z)
 	s.cache.zones++
 	s.countMappings(1)
-	s.charge(mapCost)
+	s.charge(s.cache.Prices().Map)
 	s.frame.zones[n] = z.host - z.va
 	return z.host - z.va, true
 }
@@ -122,7 +122,7 @@ func (s *Space) zonesUpTo(host uint64) int {
 // handleFault finds out whether an instruction faulted for a missing page or a missing zone.
 func (s *Space) handleFault() {
 	f := s.frame
-	s.charge(faultCost)
+	s.charge(s.cache.Prices().Fault)
 	if n := s.zonesUpTo(f.address); n > 0 && f.address-s.zones[n-1].host < zoneSize {
 		z, host := s.zones[n-1], f.address&^(pageSize-1)
 		s.faulted = address{host, z.va + host - z.host}

@@ -109,6 +109,9 @@ func (c *Cache) Reset() {
 	c.Abandon()
 }
 
+// Unused returns the part of the cache that lies behind all code.
+func (c *Cache) Unused() []byte { return c.rw[c.used:] }
+
 // Abandon is Reset, but new traces go behind the old ones. A profiler can then tell them apart.
 func (c *Cache) Abandon() {
 	c.Flushes++

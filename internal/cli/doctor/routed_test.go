@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"tandem/internal/host/route"
+)
+
+// A firewall is named as the cause only if it is in the way.
+func TestJudgeRouted(t *testing.T) {
+	const ufw, docker = "-P INPUT DROP\n-A ufw-before-input -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT", "-P FORWARD DROP\n-N DOCKER"
+	for _, c := range []struct {
+		facts              routedFacts
+		rules, grade, says string
+	}{
+		{routedFacts{onLink: true}, ufw + docker, gradeOK, "is on the LAN of eth0"},
+		{routedFacts{}, "", gradeOK, "needs BGP"},
+		{routedFacts{probe: route.ErrFirewall}, ufw, GradeFailure, "ufw allow out to 10.0.0.50"},
+		{routedFacts{probe: route.ErrSilent}, "-P INPUT DROP", GradeFailure, "firewall drops"},
+		{routedFacts{probe: route.ErrSilent}, ufw + docker, gradeWarning, "check that the network delivers"},
+		{routedFacts{probe: route.ErrSilent}, `type filter hook egress device "eth0"`, GradeFailure, "egress chain"},
+		{routedFacts{probe: route.ErrSilent, earlier: "bpf"}, "", GradeFailure, "tc filter"},
+		{routedFacts{own: true}, "", gradeWarning, "has the address itself"},
+		{routedFacts{trouble: "eth0 has no carrier: check the cable"}, "", GradeFailure, "check the cable"},
+	} {
+		c.facts.ip, c.facts.uplink = netip.MustParseAddr("10.0.0.50"), "eth0"
+		if f := judgeRouted(c.facts, c.rules); f.Grade != c.grade || !strings.Contains(f.Found+" "+f.Remedy, c.says) {
+			t.Errorf("%+v: got %+v", c, f)
+		}
+	}
+	if got := passedBy(ufw + "\n" + docker); !strings.Contains(got, "Docker and ufw") {
+		t.Errorf("got %q", got)
+	}
+}

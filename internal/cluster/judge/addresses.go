@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/site"
+)
+
+// addressRules find where a VM's routed addresses arrive, and what is wrong with their agents.
+func (t *findings) addressRules(i *client.VMInfo) (list []condition.Finding) {
+	y, s := t.Survey, t.snapshot
+	if s == nil {
+		return nil
+	}
+	card, _ := vmspec.Route(i.Spec)
+	for _, address := range card.Addresses {
+		of, agent, primary := client.RoutedAddress{VM: i.Name, Address: address}, s.AgentOf(i.VM, address), s.Claims[i.Name].Node
+		if !y.alive[primary] || !s.Copies[i.Name][primary].Alive {
+			continue
+		}
+		r := s.AddressReport(primary, of)
+		forwarded := r.Arrival == client.ArrivalMoving || r.Arrival == client.ArrivesElsewhere
+		if silent, _ := isSilentAt(s, i.VM, address); !silent || forwarded {
+			list = append(list, t.judgeArrival(of, primary, r.Arrival, agent)...)
+		}
+		if agent.ID == "" {
+			continue
+		}
+		if r.Agent == agent.ID && r.Arrival != "" && r.Trouble != "" {
+			list = append(list, condition.Finding{Kind: condition.AddressAgentFailing, Subject: address.String(), Host: primary,
+				Summary: fmt.Sprintf("the agent fails to move %v to %s", address, primary), Evidence: r.Trouble})
+		}
+		for _, b := range i.Backups() {
+			if b.State == cluster.Protected.String() && y.alive[b.Node] {
+				list = append(list, rehearsalRule(of, b.Node, agent, s.AddressReport(b.Node, of))...)
+			}
+		}
+	}
+	return list
+}
+
+// judgeArrival is arrivalRule with what the other machines know. The lack of packets alone may mean that the VM is idle. But the
+// witness never is, so the guest is cut off if no packet comes although the witness has reached it before.
+func (t *findings) judgeArrival(of client.RoutedAddress, primary string, a client.Arrival, agent registry.AddressAgent) []condition.Finding {
+	list, hasAgent := arrivalRule(of, primary, a), agent.ID != ""
+	lacksServer := slices.ContainsFunc(t.nodes, func(h client.Node) bool { return !h.Witness && !t.alive[h.Name] })
+	switch {
+	case a == client.ArrivesElsewhere && hasAgent:
+		list[0].Remedy = fmt.Sprintf("Check the parameters that the agent has on %s; tandem events %s shows its calls.", primary, of.VM)
+	case (a == client.ArrivalUnproven || a == client.ArrivalAwaited && hasAgent && lacksServer) && t.witnessMisses():
+		list[0].Kind, list[0].Component = condition.CutOff, client.Subject(client.KindService, of.VM)
+		list[0].Summary = fmt.Sprintf("the network does not deliver %v to %s", of.Address, primary)
+		list[0].Remedy = fmt.Sprintf("Check where the network sends %v, and with BGP the routing daemon on %s.", of.Address, primary)
+		if hasAgent {
+			list[0].Remedy = fmt.Sprintf("A provider may take a minute. If it takes longer, check the agent's parameters on %s; tandem events %s shows its calls.", primary, of.VM)
+		}
+	}
+	return list
+}
+
+// witnessMisses reports whether the witness's probes of a routed guest go unanswered, although some have been answered before.
+func (t *findings) witnessMisses() bool {
+	return slices.ContainsFunc(t.proof.Passed, func(h registry.HostTest) bool {
+		result := t.primary.find(h.Test, h.Segment).Result
+		return h.Test == client.TestWitness && (result == client.Failed || result == client.Ignored)
+	})
+}
+
+// isSilentAt reports whether a guest does not answer its own host at a routed address, and whether that has lasted. A LAN then
+// sends no packets there, so their lack says nothing about the network.
+func isSilentAt(s *registry.Snapshot, v client.VM, address netip.Addr) (silent, steady bool) {
+	claim := s.Claims[v.Name]
+	report := s.Alive[claim.Node].Health
+	if report == nil || report.Evidence[v.Name].Owner != claim.Owner {
+		return false, false
+	}
+	card := slices.IndexFunc(vmspec.Cards(v.Spec), func(c site.Card) bool { _, routed := c.Route(); return routed })
+	f := report.Evidence[v.Name].Find(client.TestAddress, registry.Segment{Card: card})
+	silent = f.Result == client.Failed || f.Result == client.Ignored || f.Passes() && !slices.Contains(f.Answering, address) || vmspec.Cards(v.Spec)[card].Down
+	return silent, silent && (f.Steady || f.Result == "")
+}
+
+func arrivalRule(of client.RoutedAddress, primary string, a client.Arrival) []condition.Finding {
+	f := condition.Finding{Subject: of.Address.String()}
+	switch a {
+	case client.ArrivesHere:
+		return nil
+	case client.ArrivalMoving:
+		f.Kind, f.Summary = condition.AddressMoving, f.Subject+" is on its way to "+primary+", and another server forwards its packets"
+	case client.ArrivesElsewhere:
+		f.Kind, f.Summary = condition.AddressElsewhere, f.Subject+" still arrives at another server than "+primary
+	case client.ArrivalUnproven:
+		f.Kind, f.Summary = condition.AddressUnproven, "nothing proves that "+f.Subject+" arrives at "+primary
+	default:
+		f.Kind, f.Summary = condition.AddressAwaited, f.Subject+" has not arrived at "+primary+" yet"
+	}
+	return []condition.Finding{f}
+}
+
+func rehearsalRule(of client.RoutedAddress, backup string, agent registry.AddressAgent, r registry.AddressReport) []condition.Finding {
+	f := condition.Finding{Subject: of.Address.String() + "@" + backup, Host: backup}
+	switch {
+	case r.Agent != agent.ID || r.Arrival != "":
+		f.Kind, f.Summary = condition.BackupUntested, fmt.Sprintf("%s has not rehearsed the agent of %v yet", backup, of.Address)
+	case r.Trouble != "":
+		f.Kind, f.Summary, f.Evidence = condition.AddressImmovable, fmt.Sprintf("%s could not move %v after a failover", backup, of.Address), r.Trouble
+	default:
+		return nil
+	}
+	return []condition.Finding{f}
+}
+
+// AddressesThrough lists the routed addresses of running VMs that may arrive through a server. A primary does not know
+// which server forwards its packets. So an address counts for all of them until it has arrived at the primary's own server, or
+// an operator has accepted that it does not.
+func AddressesThrough(s *registry.Snapshot, host string, now time.Time) (list []client.RoutedAddress) {
+	_, up := s.Alive[host]
+	if h, _ := s.Node(host); !up || h.Witness {
+		return nil
+	}
+	for _, v := range s.VMs {
+		card, _ := vmspec.Route(v.Spec)
+		primary := s.Claims[v.Name].Node
+		if !s.Copies[v.Name][primary].Alive {
+			continue
+		}
+		for _, address := range card.Addresses {
+			of := client.RoutedAddress{VM: v.Name, Address: address}
+			r := s.AddressReport(primary, of)
+			found := condition.List(v.Name, arrivalRule(of, primary, r.Arrival))
+			s.Noted.Apply(found, now)
+			_, unused := isSilentAt(s, v, address)
+			unused = unused && s.AgentOf(v, address).ID == "" && r.Arrival != client.ArrivalMoving && r.Arrival != client.ArrivesElsewhere
+			if primary == host || !r.Settled && !unused && !slices.ContainsFunc(found, isAcceptedByOperator) {
+				list = append(list, of)
+			}
+		}
+	}
+	return list
+}
+
+func isAcceptedByOperator(c client.Condition) bool { return c.Muted != nil && condition.Accepted(c) }
+
+// entranceNeeds says which addresses keep a server from being switched off, after the primaries have left it.
+func (y Survey) entranceNeeds(host string) (needs string) {
+	for _, a := range AddressesThrough(y.snapshot, host, y.now) {
+		if y.snapshot.Claims[a.VM].Node != host {
+			needs = client.Joined(needs, fmt.Sprintf("the address %v of %s may still arrive through it", a.Address, a.VM))
+		}
+	}
+	return needs
+}

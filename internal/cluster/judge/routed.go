@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"tandem/client"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/route"
+)
+
+// A routed card has no test frames, because only the primary's server may send from the guest's address. Each server checks
+// its own uplink instead, and the other machines ask the guest with full-sized probes that take the clients' path.
+
+var routedSuspects = fmt.Sprintf(", so its address may be wrong or lack BGP or an agent, or a firewall drops UDP port %d or full-sized packets", route.ProbePort)
+
+// UplinksOf lists what each server has to check for a VM's routed card.
+func UplinksOf(s client.Spec) (list []Target) {
+	cfg, _ := vmspec.Route(s)
+	for _, ip := range cfg.Addresses {
+		list = append(list, Target{Kind: client.KindUplink, Name: "for " + ip.String(), Address: ip.String()})
+	}
+	return list
+}
+
+func (t *findings) isRouted(in registry.Segment) bool {
+	if in.Card < 0 || in.Card >= len(t.cards) {
+		return false
+	}
+	_, routed := t.cards[in.Card].Route()
+	return routed
+}
+
+// uplinkTrouble returns why a server can't connect the routed card.
+func (t *findings) uplinkTrouble(host string) string {
+	for _, target := range UplinksOf(t.vm.Spec) {
+		if trouble := t.checks[client.Subject(target.Kind, target.Name)][host].Trouble; trouble != "" {
+			return trouble
+		}
+	}
+	return ""
+}
+
+// routedAttachment says whether a machine reaches the network of the routed card.
+func (t *findings) routedAttachment(o *observer, in registry.Segment) client.Answer {
+	if trouble := t.uplinkTrouble(o.name); trouble != "" {
+		return no(trouble)
+	}
+	if o.find(client.TestNeighbour, in).Result != "" && t.outdone(o, in) {
+		return no("no machine answers through its uplink, although one answers another server: check its cable and its switch port")
+	}
+	unchecked := func(target Target) bool {
+		_, checked := t.checks[client.Subject(target.Kind, target.Name)][o.name]
+		return !checked
+	}
+	if slices.ContainsFunc(UplinksOf(t.vm.Spec), unchecked) {
+		return unknown(client.DoubtPending, "it has not checked its uplink yet")
+	}
+	return yes("", t.now)
+}
+
+// routedCutOff finds a guest that answers its own host and nobody else. One machine that misses it may be at fault itself, so it takes two.
+func (t *findings) routedCutOff(in registry.Segment) (reach, bool) {
+	p := t.primary
+	_, seen := t.sighting(in)
+	if seen || !p.find(client.TestAddress, in).Proven() || len(t.rivals()) > 0 || p.find(client.TestUnique, in).Result == client.Pending {
+		return reach{}, false
+	}
+	var missing []string
+	shownBy := registry.HostTest{Test: client.TestAddress, Segment: in}
+	for _, o := range t.hosts {
+		if f := o.find(client.TestAddress, in); o != p && f.Unsuccessful() && t.routedAttachment(o, in).Verdict == client.Yes {
+			if missing = append(missing, "host "+o.name); f.Result == client.Failed {
+				shownBy.Host = o.name
+			}
+		}
+	}
+	if f := p.find(client.TestWitness, in); f.Unsuccessful() && slices.ContainsFunc(t.proof.Passed, func(h registry.HostTest) bool { return h.Test == f.Test }) {
+		missing = append(missing, "the witness")
+	}
+	if len(missing) < 2 || shownBy.Host == "" {
+		return reach{}, false
+	}
+	return reach{Answer: no("the guest no longer answers " + strings.Join(missing, " or ") + " over the network"), shownBy: shownBy}, true
+}
+
+// routedTakeover says whether the guest would be reached at its routed card if it ran on a host.
+func (t *findings) routedTakeover(o *observer, in registry.Segment) client.Answer {
+	attached, asked := t.routedAttachment(o, in), o.find(client.TestAddress, in)
+	_, seen := t.sighting(in)
+	port := o.port()
+	switch hears := asked.Passes() || port.Passes() && port.Segment() == in; {
+	case attached.Doubt == client.DoubtPending:
+		attached.Doubt = client.DoubtStarting
+	case attached.Verdict != client.Yes:
+	case seen && !hears && asked.Unsuccessful() && t.primary.find(client.TestAddress, in).Proven():
+		return unknown(client.DoubtTakeover, "it does not hear the guest, although others do")
+	case asked.Routed && !t.hasAgents():
+		return unknown(client.DoubtUnrehearsed, "the guest's address is in none of its subnets and has no agent, and tandem can't see what a router would do")
+	case t.primary.find(client.TestBroadcasts, in).Unsuccessful() && !t.hasAgents():
+		return unknown(client.DoubtUnrehearsed, "the network passes no ARP requests between the servers, so the guest's address may need an agent, as in a cloud")
+	}
+	return attached
+}
+
+// withRoutedRemedy replaces the advice about a DHCP server, which a routed guest can't lack.
+func (t *findings) withRoutedRemedy(list []condition.Finding) []condition.Finding {
+	cfg, routed := vmspec.Route(t.vm.Spec)
+	for i, f := range list {
+		if routed && len(t.cards) == 1 && f.Remedy == "" && (f.Kind == condition.GuestSilent || f.Kind == condition.NoAddress) {
+			list[i].Remedy = fmt.Sprintf("Look at the guest with tandem console %s. It must use DHCP or the address %s, so reboot it if it has kept another.", t.vm.Name, joinAddresses(cfg.Addresses))
+		}
+	}
+	return list
+}
+
+// unusedRule finds the address of a routed card that the guest has not taken, while it answers at the other.
+func (t *findings) unusedRule() (list []condition.Finding) {
+	for card, c := range t.cards {
+		cfg, _ := c.Route()
+		f := t.primary.find(client.TestAddress, registry.Segment{Card: card})
+		for _, ip := range cfg.Addresses {
+			if f.Proven() && !slices.Contains(f.Answering, ip) {
+				list = append(list, condition.Finding{Kind: condition.AddressUnused, Subject: ip.String(), Summary: "the guest does not answer at " + ip.String()})
+			}
+		}
+	}
+	return list
+}
+
+// hasAgents reports whether an agent moves each of the routed card's addresses.
+func (t *findings) hasAgents() bool {
+	cfg, _ := vmspec.Route(t.vm.Spec)
+	return t.snapshot != nil && !slices.ContainsFunc(cfg.Addresses, func(ip netip.Addr) bool { return t.snapshot.AgentOf(t.vm, ip).ID == "" })
+}

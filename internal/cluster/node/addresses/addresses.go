@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package addresses stores the agents that move routed addresses at a provider, and runs them. Package arrival decides when.
+package addresses
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"sync"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/ocf"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// Agents serves the requests about address agents.
+type Agents struct {
+	Records *records.Records
+	Peers   *peers.Peers
+	Keeper  *Keeper
+}
+
+// List describes all routed addresses, and the agents that are left of earlier ones.
+func (as *Agents) List(ctx context.Context) ([]client.AddressInfo, error) {
+	_, s, err := as.Records.Load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := []client.AddressInfo{}
+	for _, v := range s.VMs {
+		card, _ := vmspec.Route(v.Spec)
+		for _, address := range card.Addresses {
+			list = append(list, describe(s, v, address))
+		}
+		for _, a := range s.AgentsOf(v) {
+			if !card.Has(a.Public.Address) {
+				list = append(list, client.AddressInfo{VM: v.Name, AddressAgent: a.Public, Trouble: "the VM no longer has this address: remove the agent with tandem address delete"})
+			}
+		}
+	}
+	return list, nil
+}
+
+func describe(s *registry.Snapshot, v client.VM, address netip.Addr) client.AddressInfo {
+	agent := s.AgentOf(v, address)
+	i := client.AddressInfo{VM: v.Name, AddressAgent: agent.Public}
+	i.Address = address
+	for _, h := range s.Nodes {
+		r := s.AddressReport(h.Name, client.RoutedAddress{VM: v.Name, Address: address})
+		if h.Name == s.Claims[v.Name].Node && s.Copies[v.Name][h.Name].Alive {
+			i.Primary, i.Arrival = h.Name, r.Arrival
+		}
+		if r.Agent == agent.ID && r.Trouble != "" {
+			i.Trouble = client.Joined(i.Trouble, "on "+h.Name+", "+r.Trouble)
+		}
+	}
+	return i
+}
+
+// Set stores the agent of an address.
+func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (none struct{}, _ error) {
+	c, s, v, err := as.Records.LoadVM(ctx, vm)
+	if err != nil {
+		return none, err
+	}
+	card, routed := vmspec.Route(v.Spec)
+	if !routed {
+		return none, api.Refuse("%s has no routed card: give it one with tandem set %[1]s --network route:ADDRESS", vm)
+	}
+	if a.Address, err = choose(vm, card.Addresses, a.Address); err != nil {
+		return none, err
+	}
+	for _, server := range slices.Sorted(maps.Keys(a.ServerParameters)) {
+		if !slices.Contains(servers(s), server) {
+			return none, api.Refuse("there are parameters for %.63q, which is not a server of this cluster: see tandem nodes", server)
+		}
+	}
+	if err := ocf.Check(a, servers(s)...); err != nil {
+		return none, api.Fail(http.StatusBadRequest, err)
+	}
+	record := registry.AddressAgent{ID: rand.Text(), Public: ocf.Public(a)}
+	if len(a.Secrets) > 0 {
+		text, _ := json.Marshal(a.Secrets) // strings always have an encoding
+		record.Sealed = string(text)
+	}
+	return none, as.save(ctx, c, s, v, append(others(s, v, a.Address), record), fmt.Sprintf("move %v with the agent %s", a.Address, a.Agent))
+}
+
+// Delete removes the agent of an address. The address stays where it is.
+func (as *Agents) Delete(ctx context.Context, vm string, query url.Values) (none struct{}, _ error) {
+	c, s, v, err := as.loadAgents(ctx, vm)
+	if err != nil {
+		return none, err
+	}
+	var address netip.Addr
+	if err := address.UnmarshalText([]byte(query.Get("address"))); err != nil {
+		return none, api.Refuse("%.50q is not an IP address: give one that tandem address list shows", query.Get("address"))
+	}
+	var candidates []netip.Addr
+	for _, a := range s.AgentsOf(v) {
+		candidates = append(candidates, a.Public.Address)
+	}
+	if address, err = choose(vm, candidates, address); err != nil {
+		return none, err
+	}
+	return none, as.save(ctx, c, s, v, others(s, v, address), fmt.Sprintf("delete the agent of %v", address))
+}
+
+// loadAgents is LoadVM for a VM that must have an agent.
+func (as *Agents) loadAgents(ctx context.Context, vm string) (*etcd.Client, *registry.Snapshot, client.VM, error) {
+	c, s, v, err := as.Records.LoadVM(ctx, vm)
+	if err == nil && len(s.AgentsOf(v)) == 0 {
+		err = client.Failure{Code: http.StatusNotFound, Reason: client.NoSuch("address agent"), Err: fmt.Errorf("%s has no address agent: tandem address set gives it one", vm)}
+	}
+	return c, s, v, err
+}
+
+// choose returns the address that a request means.
+func choose(vm string, candidates []netip.Addr, given netip.Addr) (netip.Addr, error) {
+	switch {
+	case !given.IsValid() && len(candidates) == 1:
+		return candidates[0], nil
+	case !given.IsValid():
+		return given, api.Refuse("%s has more than one address: choose from %v with --address", vm, candidates)
+	case !slices.Contains(candidates, given):
+		return given, api.Refuse("%.50s is the wrong address for %s: choose from %v", given, vm, candidates)
+	}
+	return given, nil
+}
+
+func others(s *registry.Snapshot, v client.VM, address netip.Addr) []registry.AddressAgent {
+	return slices.DeleteFunc(slices.Clone(s.AgentsOf(v)), func(a registry.AddressAgent) bool { return a.Public.Address == address })
+}
+
+func servers(s *registry.Snapshot) (names []string) {
+	for _, h := range s.Nodes {
+		if !h.Witness {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}
+
+func (as *Agents) save(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, agents []registry.AddressAgent, request string) error {
+	record := &registry.AddressAgents{Made: v.Made, Agents: agents}
+	if len(agents) == 0 {
+		record = nil
+	}
+	if err := c.SaveAddressAgents(ctx, s, v.Name, record); err != nil {
+		return err
+	}
+	as.Records.RecordRequest(ctx, c, v.Name, 0, "%s", request)
+	return nil
+}
+
+// Test rehearses a VM's agents on all servers, including those that have no copy of it now.
+func (as *Agents) Test(ctx context.Context, vm string) ([]client.AddressTest, error) {
+	_, s, v, err := as.loadAgents(ctx, vm)
+	if err != nil {
+		return nil, err
+	}
+	names := servers(s)
+	found := make([][]client.AddressTest, len(names))
+	var asking sync.WaitGroup
+	for at, name := range names {
+		asking.Go(func() {
+			var err error
+			if h, _ := s.Node(name); name == as.Records.Self() {
+				found[at], err = as.TestHere(ctx, vm)
+			} else {
+				err = as.Peers.AskPeer(ctx, h, peers.PeerTime+rehearsalTime, "POST", "vms/"+url.PathEscape(vm)+"/address-test", nil, &found[at])
+			}
+			if err != nil {
+				found[at] = nil
+				for _, a := range s.AgentsOf(v) {
+					found[at] = append(found[at], client.AddressTest{Address: a.Public.Address, Server: name, Trouble: "its daemon could not be asked: " + err.Error()})
+				}
+			}
+		})
+	}
+	asking.Wait()
+	list := append([]client.AddressTest{}, slices.Concat(found...)...)
+	slices.SortFunc(list, func(a, b client.AddressTest) int {
+		return cmp.Or(a.Address.Compare(b.Address), cmp.Compare(a.Server, b.Server))
+	})
+	return list, nil
+}
+
+// TestHere rehearses a VM's agents on this server.
+func (as *Agents) TestHere(ctx context.Context, vm string) ([]client.AddressTest, error) {
+	_, s, v, err := as.loadAgents(ctx, vm)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]client.AddressTest, len(s.AgentsOf(v)))
+	var running sync.WaitGroup
+	for at, a := range s.AgentsOf(v) {
+		running.Go(func() {
+			list[at] = client.AddressTest{Address: a.Public.Address, Server: as.Records.Self(), Trouble: as.Keeper.rehearse(ctx, vm, a)}
+		})
+	}
+	running.Wait()
+	return list, nil
+}

@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package addresses
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/arrival"
+	"tandem/internal/cluster/controller"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/processes"
+	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// Keeper follows the routed addresses of this server's copies. It brings those of the primaries here, and rehearses that
+// for the backups. It needs no quorum, because it uses the last records that this server has seen or stored.
+type Keeper struct {
+	local   *local.Host
+	records *records.Records
+	table   *processes.Table
+	lookout lookout
+
+	Due controller.Signal // a call has ended, or a copy has answered
+
+	mu      sync.Mutex
+	watches map[netip.Addr]*watch
+	stored  []byte // what memoryFile has
+}
+
+// watch is what this server knows of one address.
+type watch struct {
+	State   arrival.State `json:"state"`
+	Trouble string        `json:"trouble,omitempty"` // of the last call
+
+	endCall   context.CancelFunc // is set while State.Calling
+	rehearsal rehearsal
+	report    registry.AddressReport // has no VM while this server has no copy
+}
+
+// memoryFile keeps a new daemon from calling again too early. It is in RUN, because it must end with the processes of the copies.
+const memoryFile = "addresses.json"
+
+// NewKeeper connects a Keeper to the parts that it uses.
+func NewKeeper(lh *local.Host, rc *records.Records, table *processes.Table) *Keeper {
+	return &Keeper{local: lh, records: rc, table: table, watches: map[netip.Addr]*watch{}}
+}
+
+// Load reads what an earlier daemon has left. A call that was under way has ended with that daemon.
+func (k *Keeper) Load() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var stored map[netip.Addr]watch
+	if k.stored, _ = os.ReadFile(filepath.Join(k.local.Run, memoryFile)); json.Unmarshal(k.stored, &stored) != nil {
+		return
+	}
+	for address, w := range stored {
+		if k.watches[address] = &w; w.State.Calling {
+			w.State.Ended(k.local.System.Uptime(), w.State.Failed)
+			k.dropLocal(address)
+		}
+	}
+}
+
+// Keep is the pass of the controller. It reports whether Reports has changed.
+func (k *Keeper) Keep(ctx context.Context) (changed bool, _ error) {
+	s := k.records.Last()
+	if len(s.Nodes) == 0 {
+		return false, nil
+	}
+	before, copies := k.Reports(), k.table.Replicas()
+	k.mu.Lock()
+	now, wanted := k.local.System.Uptime(), map[netip.Addr]bool{}
+	for _, p := range copies {
+		v, _ := s.VM(p.VM)
+		card, routed := vmspec.Route(v.Spec)
+		if !routed {
+			continue
+		}
+		seen := k.lookout.look(k.local, p, &k.Due)
+		for _, address := range card.Addresses {
+			wanted[address] = true
+			agent := s.AgentOf(v, address)
+			k.follow(ctx, now, client.RoutedAddress{VM: v.Name, Address: address}, agent, seen.sight(s.Claims[v.Name], address, agent.ID))
+		}
+	}
+	for address, w := range k.watches {
+		if wanted[address] {
+			continue
+		}
+		if w.report = (registry.AddressReport{}); w.State.Step(now, arrival.Sight{}) == arrival.End {
+			w.endCall()
+		} else {
+			delete(k.watches, address)
+		}
+	}
+	k.lookout.forgetOthers(copies)
+	err := k.store()
+	k.mu.Unlock()
+	return !slices.Equal(before, k.Reports()), err
+}
+
+// follow does what is due for one address. k.mu is held.
+func (k *Keeper) follow(ctx context.Context, now time.Duration, of client.RoutedAddress, agent registry.AddressAgent, sight arrival.Sight) {
+	w := cmp.Or(k.watches[of.Address], &watch{})
+	k.watches[of.Address] = w
+	switch w.State.Step(now, sight) {
+	case arrival.Call:
+		k.beginCall(ctx, w, of, agent)
+	case arrival.End:
+		w.endCall()
+	case arrival.Announce:
+		k.records.EventSoon(ctx, of.VM, records.KindAddress, of.Address.String()+" arrives at "+k.records.Self())
+	}
+	r := registry.AddressReport{RoutedAddress: of, Token: sight.Token}
+	switch {
+	case sight.Role == arrival.NotPrimary:
+		k.rehearseIfDue(ctx, w, of.VM, agent)
+		r.Agent, r.Trouble = w.rehearsal.agent, w.rehearsal.trouble
+	case sight.Role == arrival.Primary && sight.Token == w.State.Token:
+		r.Arrival, r.Settled, r.Agent = w.State.Arrival(now, sight), w.State.Stays(now, sight), w.State.Agent
+		if w.State.Failed {
+			r.Trouble = w.Trouble
+		}
+	}
+	w.report = r
+}
+
+// Reports returns this server's part of the status, in the order of the addresses.
+func (k *Keeper) Reports() (list []registry.AddressReport) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, address := range slices.SortedFunc(maps.Keys(k.watches), netip.Addr.Compare) {
+		if r := k.watches[address].report; r.VM != "" {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+// store writes memoryFile if it has changed. k.mu is held.
+func (k *Keeper) store() error {
+	if len(k.watches) == 0 && len(k.stored) == 0 {
+		return nil
+	}
+	b, err := json.Marshal(k.watches)
+	if err != nil || bytes.Equal(b, k.stored) {
+		return err
+	}
+	if err = etcd.WriteFile(filepath.Join(k.local.Run, memoryFile), b, 0o600); err == nil {
+		k.stored = b
+	}
+	return err
+}

@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package entrance makes a server an entrance to all routed guests of its cluster, wherever they run. It keeps the server's
+// wiring in line with the records, and passes packets to the other servers and back (tunnel.go). Package route has the picture.
+//
+// An entrance does not need to know which copy is the primary. It sends each packet to all servers with a copy, and only the
+// primary's tap takes it. So it needs no quorum, and can't be wrong during a failover.
+package entrance
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/controller"
+	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/processes"
+	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/system"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/cluster/wiring"
+	"tandem/internal/core/ft"
+)
+
+// beaconEvery is how soon an idle primary learns that the network has begun to deliver its packets to another server.
+const beaconEvery = time.Second
+
+// arrivalTime is how long an address may still arrive at a server after the last sign of that. Providers take about a minute to move one.
+const arrivalTime = 90 * time.Second
+
+// stuckTime is how long a copy may be in doubt before its server stops drawing the guest's packets. A primary that is cut off
+// from the cluster waits for its claim without end, while its successor serves.
+const stuckTime = time.Second
+
+// Entrance is this server's. One goroutine calls Keep.
+type Entrance struct {
+	Changed controller.Signal // a network device has
+
+	local   *local.Host
+	records *records.Records
+	peers   *peers.Peers
+	health  *health.Monitor
+	table   *processes.Table
+
+	wiring   system.Wiring // nil until the first pass
+	beaconed time.Time
+	doubted  map[string]time.Time // by VM: since when its copy here has been silent, or waiting for a claim
+	dialers  map[string]dialer    // by server
+	working  sync.WaitGroup
+
+	guests atomic.Pointer[map[netip.Addr]guest]
+	links  links
+}
+
+// guest is what the entrance knows of one routed address.
+type guest struct {
+	wiring.State
+	copies []string // the other servers that have one
+	// filtered says that the network may accept the address as a source from only one server.
+	filtered bool
+	entered  *atomic.Bool // a packet has come from the network since the last pass
+	arrives  time.Time    // until when the network is expected to deliver the address here
+}
+
+// New connects an Entrance to the parts that it uses.
+func New(lh *local.Host, rc *records.Records, ps *peers.Peers, hm *health.Monitor, table *processes.Table) *Entrance {
+	e := &Entrance{local: lh, records: rc, peers: ps, health: hm, table: table, dialers: map[string]dialer{}}
+	e.guests.Store(new(map[netip.Addr]guest))
+	return e
+}
+
+// Keep is a controller's pass. It works with the last records that it has seen, however old they are.
+func (e *Entrance) Keep(ctx context.Context) error {
+	s := e.records.Last()
+	if !e.knowsAll(s) {
+		return nil
+	}
+	if e.wiring == nil {
+		e.wiring = e.local.System.Wire(e.Changed.Raise)
+		e.working.Go(e.passOn)
+	}
+	cards, guests := e.survey(s)
+	states, err := e.wiring.Keep(cards)
+	if err != nil {
+		return err
+	}
+	for ip, g := range guests {
+		g.State = states[ip]
+		g.filtered = g.filtered || !g.OnLink
+		if g.entered.Swap(false) || g.Primary {
+			g.arrives = time.Now().Add(arrivalTime)
+		}
+		guests[ip] = g
+	}
+	e.guests.Store(&guests)
+	e.health.SetWiring(states)
+	var others []client.Node
+	if len(cards) > 0 {
+		others = e.records.SnapshotPeers(s)
+	}
+	e.keepDialers(ctx, others)
+	e.beacon(guests)
+	return nil
+}
+
+// knowsAll reports whether the records are good enough to remove the wiring of a card that they lack.
+func (e *Entrance) knowsAll(s *registry.Snapshot) bool {
+	unknown := func(p processes.Replica) bool { _, known := s.VM(p.VM); return !known }
+	return (len(s.Nodes) > 0 || e.records.Self() == "") && (e.records.Seen() != nil || !slices.ContainsFunc(e.table.Replicas(), unknown))
+}
+
+// survey lists the routed cards, and who has a copy of each.
+func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, guests map[netip.Addr]guest) {
+	guests = map[netip.Addr]guest{}
+	doubted := map[string]time.Time{}
+	for _, v := range s.VMs {
+		cfg, routed := vmspec.Route(v.Spec)
+		own, here := e.table.ReplicaOf(v.Name)
+		if !routed || v.Deleted && !here {
+			continue
+		}
+		var g guest
+		for _, h := range e.records.SnapshotPeers(s) {
+			if s.Copies[v.Name][h.Name].Alive || s.Claims[v.Name].Node == h.Name && v.Power || e.records.Trouble() != nil {
+				g.copies = append(g.copies, h.Name)
+			}
+		}
+		if r := own.Status.Rehearsal; r != nil && r.RoutedMTU != 0 {
+			cfg.MTU = r.RoutedMTU
+		}
+		if here && (own.Status.State == ft.Claiming.String() || time.Since(own.Heard) > silentTime) {
+			doubted[v.Name] = cmp.Or(e.doubted[v.Name], time.Now())
+		}
+		since, inDoubt := doubted[v.Name]
+		card := wiring.Card{Config: cfg, Running: own.Status.State != "", Stuck: inDoubt && time.Since(since) >= stuckTime}
+		card.Announced = here && !card.Stuck || slices.ContainsFunc(g.copies, e.links.isUp)
+		for _, ip := range cfg.Addresses {
+			was := (*e.guests.Load())[ip]
+			g.filtered, g.entered, g.arrives = s.AgentOf(v, ip).ID != "", cmp.Or(was.entered, new(atomic.Bool)), was.arrives
+			card.Enters = card.Enters || was.filtered && time.Now().Before(was.arrives)
+			guests[ip] = g
+		}
+		cards = append(cards, card)
+	}
+	e.doubted = doubted
+	return cards, guests
+}
+
+// beacon sends a packet to each address through the network. On a LAN, a server would get no answer to its ARP request for its own guest.
+func (e *Entrance) beacon(guests map[netip.Addr]guest) {
+	if time.Since(e.beaconed) < beaconEvery*9/10 {
+		return
+	}
+	e.beaconed = time.Now()
+	for _, ip := range slices.SortedFunc(maps.Keys(guests), netip.Addr.Compare) {
+		if g := guests[ip]; g.Uplink != "" && (g.Primary && !g.OnLink || !g.Primary && slices.ContainsFunc(g.copies, e.links.isUp)) {
+			e.wiring.Beacon(ip, g.Uplink)
+		}
+	}
+}
+
+// End closes the tunnel after the last pass.
+func (e *Entrance) End() {
+	e.keepDialers(context.Background(), nil)
+	if e.wiring != nil {
+		e.wiring.Close()
+	}
+	e.working.Wait()
+}

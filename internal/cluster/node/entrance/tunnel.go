@@ -1,0 +1,273 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package entrance
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"io"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/wiring"
+	"tandem/internal/core/vswitch"
+	"tandem/internal/host/route"
+	"tandem/internal/host/tap"
+)
+
+// Each server asks each other one for an endless answer with the frames that are meant for it. A frame has its length before it,
+// in four bytes. An empty one is a sign of life. The connection is TCP, so a packet of any size fits.
+const (
+	PeerRoute = "packets"
+
+	aliveEvery = 500 * time.Millisecond
+	// silentTime is how long a server may be silent before the answers of its clients leave by this server's own uplink.
+	silentTime  = 3 * time.Second
+	redialPause = 200 * time.Millisecond
+	// maxQueued is how many bytes may wait for one server. Further frames are dropped, as a router would.
+	maxQueued = 4 << 20
+)
+
+// senderAt is where a frame of the door has its source MAC address.
+const senderAt = tap.HeaderLen + 6
+
+func setMark(frame []byte, m route.Mark) {
+	mac := m.MAC()
+	copy(frame[tap.HeaderLen:], route.GatewayMAC[:])
+	copy(frame[senderAt:], mac[:])
+}
+
+// passOn sends the frames that arrive at the door to the servers that need them.
+func (e *Entrance) passOn() {
+	buffer := make([]byte, wiring.MaxFrame)
+	for {
+		n, err := e.wiring.Read(buffer)
+		if err != nil {
+			return
+		}
+		if p, ok := route.ParsePacket(buffer[min(n, tap.HeaderLen):n]); ok {
+			e.dispatch(buffer[:n], p)
+		}
+	}
+}
+
+func (e *Entrance) dispatch(frame []byte, p route.Packet) {
+	guests := *e.guests.Load()
+	to, forGuest := guests[p.To]
+	hasCopy := func(server string) bool { return slices.Contains(to.copies, server) }
+	switch mark, marked := route.MarkOf(vswitch.MAC(frame[senderAt:])); {
+	case !marked || mark.Way == route.Returned:
+		if forGuest {
+			to.entered.Store(true)
+		}
+		setMark(frame, route.Mark{Way: route.Forwarded, Server: route.IDOf(e.records.Self())})
+		e.links.send(frame, hasCopy)
+	case forGuest:
+		setMark(frame, route.Mark{Way: route.Passed})
+		if !e.links.send(frame, func(server string) bool { return hasCopy(server) && e.links.heardLately(server) }) {
+			e.leaveHere(frame)
+		}
+	case mark.Way == route.Everywhere && guests[p.From].filtered:
+		setMark(frame, route.Mark{})
+		e.links.send(frame, func(string) bool { return true })
+	case mark.Way == route.Through:
+		setMark(frame, route.Mark{})
+		if !e.links.send(frame, func(server string) bool { return route.IDOf(server) == mark.Server && e.links.heardLately(server) }) {
+			e.leaveHere(frame)
+		}
+	}
+}
+
+func (e *Entrance) leaveHere(frame []byte) {
+	setMark(frame, route.Mark{})
+	_, _ = e.wiring.Write(frame) // it may be lost like any packet
+}
+
+// links are the tunnel's ends at this server.
+type links struct {
+	mu     sync.Mutex
+	queues map[string]*queue    // by the server that reads it
+	heard  map[string]time.Time // when a server has last sent something
+}
+
+// queue holds the frames for one server, as they go over the connection.
+type queue struct {
+	waiting []byte
+	ready   chan struct{}
+}
+
+// send reports whether there was a server for the frame. It calls chosen with l.mu held.
+func (l *links) send(frame []byte, chosen func(server string) bool) (found bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for server, q := range l.queues {
+		if !chosen(server) {
+			continue
+		}
+		if found = true; len(q.waiting) < maxQueued {
+			q.waiting = append(binary.BigEndian.AppendUint32(q.waiting, uint32(len(frame))), frame...)
+		}
+		select {
+		case q.ready <- struct{}{}:
+		default:
+		}
+	}
+	return found
+}
+
+// heardLately needs l.mu.
+func (l *links) heardLately(server string) bool { return time.Since(l.heard[server]) < silentTime }
+
+func (l *links) isUp(server string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.queues[server] != nil && l.heardLately(server)
+}
+
+// open replaces the queue of a server.
+func (l *links) open(server string) *queue {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.queues == nil {
+		l.queues = map[string]*queue{}
+	}
+	l.queues[server] = &queue{ready: make(chan struct{}, 1)}
+	return l.queues[server]
+}
+
+func (l *links) close(server string, q *queue) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.queues[server] == q {
+		delete(l.queues, server)
+	}
+}
+
+// take exchanges a queue's bytes for an empty buffer.
+func (l *links) take(q *queue, spare []byte) (waiting []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	waiting, q.waiting = q.waiting, spare[:0]
+	return waiting
+}
+
+func (l *links) hear(server string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.heard == nil {
+		l.heard = map[string]time.Time{}
+	}
+	l.heard[server] = time.Now()
+}
+
+// Serve sends another server its frames, for as long as that is in the cluster and takes them.
+func (e *Entrance) Serve(w http.ResponseWriter, r *http.Request) {
+	peer, err := e.peers.Admitted(r.TLS)
+	if err == nil && peer.Witness {
+		err = api.Failf(http.StatusForbidden, "a witness gets no packets of guests")
+	}
+	if err != nil {
+		api.Tell(w, err)
+		return
+	}
+	q := e.links.open(peer.Name)
+	defer e.links.close(peer.Name, q)
+	out, alive := http.NewResponseController(w), time.NewTicker(aliveEvery)
+	defer alive.Stop()
+	for batch := make([]byte, 4); err == nil; {
+		if err = out.SetWriteDeadline(time.Now().Add(silentTime)); err == nil {
+			_, _ = w.Write(batch) // Flush returns the error
+			err = out.Flush()
+		}
+		select {
+		case <-r.Context().Done():
+			return
+		case <-q.ready:
+			batch = e.links.take(q, batch)
+		case <-alive.C:
+			if batch = append(batch[:0], 0, 0, 0, 0); err == nil {
+				_, err = e.peers.Admitted(r.TLS)
+			}
+		}
+	}
+}
+
+// dialer keeps receiving the frames of one other server.
+type dialer struct {
+	address string
+	stop    context.CancelFunc
+}
+
+func (e *Entrance) keepDialers(ctx context.Context, others []client.Node) {
+	for server, d := range e.dialers {
+		if !slices.ContainsFunc(others, func(h client.Node) bool { return h.Name == server && h.Join == d.address }) {
+			d.stop()
+			delete(e.dialers, server)
+		}
+	}
+	for _, peer := range others {
+		if _, dials := e.dialers[peer.Name]; dials {
+			continue
+		}
+		ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
+		e.dialers[peer.Name] = dialer{peer.Join, stop}
+		e.working.Go(func() {
+			for ctx.Err() == nil {
+				e.receive(ctx, peer)
+				select {
+				case <-ctx.Done():
+				case <-time.After(redialPause):
+				}
+			}
+		})
+	}
+}
+
+// receive hands a server's frames to the door until the connection fails. The links of the status say when two servers are apart.
+func (e *Entrance) receive(ctx context.Context, peer client.Node) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	silence := time.AfterFunc(silentTime, cancel)
+	defer silence.Stop()
+	body, err := e.peers.OpenPeerStream(ctx, peer, PeerRoute)
+	if err != nil {
+		return
+	}
+	defer body.Close()
+	in, buffer := bufio.NewReaderSize(body, 64<<10), make([]byte, wiring.MaxFrame)
+	for {
+		if _, err := io.ReadFull(in, buffer[:4]); err != nil {
+			return
+		}
+		size := binary.BigEndian.Uint32(buffer)
+		if size > wiring.MaxFrame {
+			return
+		}
+		if _, err := io.ReadFull(in, buffer[:size]); err != nil {
+			return
+		}
+		silence.Reset(silentTime)
+		if e.links.hear(peer.Name); e.isGuests(buffer[:size]) {
+			_, _ = e.wiring.Write(buffer[:size]) // a packet may be lost
+		}
+	}
+}
+
+// isGuests reports whether a frame from another server is for a routed guest, or from one.
+func (e *Entrance) isGuests(frame []byte) bool {
+	p, ok := route.ParsePacket(frame[min(len(frame), tap.HeaderLen):])
+	if !ok {
+		return false
+	}
+	ip := p.From
+	if mark, _ := route.MarkOf(vswitch.MAC(frame[senderAt:])); mark.Way == route.Forwarded || mark.Way == route.Passed {
+		ip = p.To
+	}
+	_, known := (*e.guests.Load())[ip]
+	return known
+}

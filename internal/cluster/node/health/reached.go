@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/uplink"
+)
+
+// noteReached notes that a bridge's LAN, a store or a switch has answered at some time.
+func (k *checker) noteReached(kind string, at time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.reached == nil {
+		k.reached = map[string]time.Time{}
+	}
+	if at.After(k.reached[kind]) {
+		k.reached[kind] = at
+	}
+}
+
+// Reached returns the last time since which this host has had answers from a LAN, a store and a switch, as far as VMs use those,
+// and how often such answers come. One of each kind is enough, because another may be silent for all hosts.
+// The time is zero if the host does not know what VMs use.
+func (hm *Monitor) Reached(now time.Time) (at time.Time, every time.Duration) {
+	v := hm.View.Load()
+	if v == nil {
+		return time.Time{}, 0
+	}
+	hm.mu.Lock()
+	defer hm.mu.Unlock()
+	at, bridges := now, 0
+	for _, t := range v.Targets {
+		if client.LeadsToLAN(t.Kind) {
+			t.Kind = client.KindBridge
+			bridges++
+		}
+		if slices.Contains([]string{client.KindBridge, client.KindStore, client.KindSwitch}, t.Kind) && hm.reached[t.Kind].Before(at) {
+			at = hm.reached[t.Kind]
+		}
+	}
+	return at, uplink.AnswerGap(bridges)
+}
+
+// SetFenceOrder replaces what this server reports about its use of the other's fence device.
+func (hm *Monitor) SetFenceOrder(o registry.FenceOrder) { hm.order.Store(&o) }
+
+// FenceOrder returns what SetFenceOrder has noted.
+func (hm *Monitor) FenceOrder() registry.FenceOrder {
+	return *cmp.Or(hm.order.Load(), &registry.FenceOrder{})
+}

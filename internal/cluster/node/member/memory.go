@@ -1,0 +1,225 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package member
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"tandem/internal/base/certs"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/keyring"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/rollcall"
+	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/split"
+)
+
+// This file keeps what a machine must know when etcd can't tell it: the keyring, and on a server a dump of the records.
+// The status names the VMs from that dump, and a server that has no vote or no log continues from it.
+
+const (
+	dumpEvery   = time.Hour       // for the records that have no etcd.Edition, such as events
+	dumpAtMost  = 2 * time.Second // while they change all the time
+	dumpVersion = 1
+)
+
+// dumpFile is the content of local.DumpFile.
+type dumpFile struct {
+	Version int `json:"version"`
+	etcd.Dump
+}
+
+// dumper remembers which dump the file has.
+type dumper struct {
+	mu      sync.Mutex // is held while the file is replaced
+	edition etcd.Edition
+	at      time.Time
+}
+
+func (mb *Member) path(name string) string { return filepath.Join(mb.local.State, name) }
+
+// Load reads what the last daemon has left.
+func (mb *Member) Load() error {
+	if d := mb.loadDump(); d != nil {
+		s, _ := d.Snapshot() // a damaged record leaves none
+		mb.records.Remember(s)
+	}
+	return mb.keyring.Load()
+}
+
+// loadDump returns nil if there is no dump that can be used.
+func (mb *Member) loadDump() *etcd.Dump {
+	var f dumpFile
+	if b, err := os.ReadFile(mb.path(local.DumpFile)); err != nil || json.Unmarshal(b, &f) != nil || f.Version != dumpVersion {
+		return nil
+	}
+	return &f.Dump
+}
+
+// saveDump replaces the dump with the records of this host's member, unless that has stopped or is behind the dump.
+func (mb *Member) saveDump() (saved *registry.Snapshot, err error) {
+	mb.dumper.mu.Lock()
+	defer mb.dumper.mu.Unlock()
+	own := mb.survivor.running()
+	if own == nil || mb.local.Witness {
+		return nil, nil
+	}
+	d := etcd.DumpOf(own)
+	if d == nil {
+		return nil, nil
+	}
+	s, err := d.Snapshot()
+	if err != nil || isBehind(s, mb.records.Remembered(), mb.history()) {
+		return nil, err
+	}
+	text, _ := json.Marshal(dumpFile{dumpVersion, *d}) // it has nothing that could fail
+	if err := etcd.WriteFile(mb.path(local.DumpFile), text, 0o600); err != nil {
+		return nil, err
+	}
+	mb.records.Remember(s)
+	return s, nil
+}
+
+// DumpNow is for a change that only this server has, and for whose sake the others will discard their logs. Remember
+// would take some seconds, and also repeats a dump that fails here.
+func (mb *Member) DumpNow() {
+	if _, err := mb.saveDump(); err != nil {
+		mb.local.Log.Warn("could not save a copy of the cluster's records", "err", err)
+	}
+}
+
+// isBehind reports whether a member's records are older than the dump, as they are while a new member catches up.
+func isBehind(s, dump *registry.Snapshot, current split.History) bool {
+	if dump == nil {
+		return false
+	}
+	theirs, ours := keyring.HistoryOf(s), keyring.HistoryOf(dump)
+	if theirs.Compare(ours) == 0 {
+		return s.Revision < dump.Revision
+	}
+	return theirs.Compare(current) < 0
+}
+
+// Remember brings the keyring and the dump up to date.
+func (mb *Member) Remember(ctx context.Context) error {
+	if set := mb.records.Settings(); set == nil || !set.Embedded {
+		return nil
+	}
+	err := mb.noteSeats()
+	c := mb.Client()
+	if c == nil || mb.records.Trouble() != nil {
+		return err
+	}
+	s, unread := c.View(ctx)
+	if unread != nil {
+		return err // the controller of the view reports that
+	}
+	err = errors.Join(err, mb.noteRecords(s), mb.tellNews(ctx, c))
+	d, edition := &mb.dumper, etcd.EditionOf(s)
+	if age := time.Since(d.at); age < dumpAtMost || edition == d.edition && age < dumpEvery {
+		return err
+	}
+	saved, unsaved := mb.saveDump()
+	if saved != nil && saved.Revision >= s.Revision {
+		d.edition, d.at = edition, time.Now()
+	}
+	return errors.Join(err, unsaved)
+}
+
+// noteSeats stores the members of etcd as this host's own knows them.
+func (mb *Member) noteSeats() error {
+	own := mb.survivor.running()
+	if own == nil {
+		return nil
+	}
+	id, seats := own.ID(), rollcall.SeatsOf(own.Members())
+	return mb.keyring.Change(func(s *keyring.State) {
+		if mb.survivor.running() == own {
+			s.Member, s.Seats = id, seats
+		}
+	})
+}
+
+// noteRecords stores what current records say of the machines and of the cluster's history.
+func (mb *Member) noteRecords(s *registry.Snapshot) error {
+	h, ca := keyring.HistoryOf(s), fingerprint(s.Trust.CA)
+	return mb.keyring.Change(func(state *keyring.State) {
+		if h.Cluster != mb.records.Settings().Cluster || h.Cluster == state.History.Cluster && h.Compare(state.History) < 0 {
+			return // they were read before this host gave way
+		}
+		state.History, state.Out = h, false
+		state.Learn(s, mb.records.Self())
+		if is, err := mb.peers.Identity(); err == nil && fingerprint(is.CA) == ca {
+			state.CA, state.Round = ca, s.Trust.Round
+		}
+	})
+}
+
+// tellNews records what this host has done while it could not use etcd.
+func (mb *Member) tellNews(ctx context.Context, c *etcd.Client) error {
+	news := mb.keyring.State().News
+	if news == "" {
+		return nil
+	}
+	mb.records.Event(ctx, c, "", records.KindRejoined, 0, "%s", news)
+	return mb.keyring.Change(func(s *keyring.State) { s.News = "" })
+}
+
+func fingerprint(ca []byte) string {
+	f, _ := certs.Fingerprint(ca) // that of a damaged file matches no other
+	return f
+}
+
+// history returns the history that this machine is in.
+func (mb *Member) history() split.History {
+	set := mb.records.Settings()
+	if set == nil {
+		return split.History{}
+	}
+	if h := mb.keyring.State().History; h.Cluster == set.Cluster {
+		return h
+	}
+	return split.History{Cluster: set.Cluster}
+}
+
+// standing describes this machine for a roll call.
+func (mb *Member) standing() split.Standing {
+	state, trouble := mb.keyring.State(), mb.records.Trouble()
+	s := split.Standing{Name: mb.records.Self(), Witness: mb.local.Witness, History: mb.history(), Seats: state.Seats, Round: state.Round,
+		Refuses: errors.Is(trouble, etcd.ErrForgot)}
+	if dump := mb.records.Remembered(); dump != nil && keyring.HistoryOf(dump).Compare(s.History) == 0 {
+		s.Revision = dump.Revision
+	}
+	if own := mb.survivor.running(); own != nil {
+		s.Member, s.Seats = own.ID(), rollcall.SeatsOf(own.Members())
+		if revision := etcd.RevisionOf(own); revision > 0 {
+			s.Revision, s.Running = revision, true
+		}
+		s.Quorum = mb.records.Client() != nil && trouble == nil && own.HasLeader()
+	} else if etcd.Begun(mb.path(local.EtcdDir)) {
+		s.Member = state.Member
+	}
+	if is, err := mb.peers.Identity(); err == nil {
+		if s.CA, s.Expiring = fingerprint(is.CA), !mb.keys.isCurrent(is, registry.Trust{CA: is.CA}); s.CA != state.CA {
+			s.Round++ // a rotation has only just reached this machine
+		}
+	}
+	if !s.Witness {
+		s.VMs = rollcall.VMsOf(mb.records.Last(), func(vm string) bool {
+			p, runs := mb.table.ReplicaOf(vm)
+			return runs && p.Status.Role == observe.RolePrimary
+		})
+		for at, v := range s.VMs {
+			s.VMs[at].Ahead = mb.HasDisksAhead(v.Name)
+		}
+	}
+	return s
+}

@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package member
+
+import (
+	"context"
+	"net"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/keyring"
+	"tandem/internal/cluster/node/rollcall"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/split"
+)
+
+// The recovery of a cluster backup is a fork like any other. The new cluster records the old one as its origin, and so
+// becomes its later history. If the same cluster was recovered before, the result of that is an origin too.
+
+// Limits of a backup's origins.
+const (
+	maxOrigins  = 16
+	maxMachines = 256
+)
+
+// OriginsOf returns what a backup of some records says of their cluster, and of those before it.
+func (mb *Member) OriginsOf(s *registry.Snapshot) []client.Origin {
+	own := client.Origin{Cluster: s.Identity.ID, Voucher: mb.keyring.Vouch(s.Identity.ID), At: keyring.HistoryOf(s).Decided}
+	for _, h := range s.Nodes {
+		if h.MachineKey != "" {
+			own.Machines = append(own.Machines, keyring.MachineOf(h))
+		}
+	}
+	earlier := slices.SortedFunc(slices.Values(s.Origins), func(a, b client.Origin) int { return b.At.Compare(a.At) })
+	return append([]client.Origin{own}, earlier[:min(len(earlier), maxOrigins-1)]...)
+}
+
+// Succeed records the origins of a backup, before its VMs are recovered.
+func (mb *Member) Succeed(ctx context.Context, q client.SucceedRequest) (answer client.Succeeded, err error) {
+	if err := checkOrigins(q.Origins); err != nil {
+		return answer, err
+	}
+	c, s, err := mb.records.Load(ctx)
+	if err != nil || !mb.records.Settings().Embedded {
+		return answer, err
+	}
+	next, decided := s.Clone(), decidedAfter(keyring.HistoryOf(s).Decided)
+	next.Origins = slices.Clone(s.Origins)
+	for _, o := range mb.withSuccessors(q.Origins) {
+		decided = slices.MaxFunc([]time.Time{decided, decidedAfter(o.At)}, time.Time.Compare)
+		if !keyring.HistoryOf(next).Covers(o.Cluster) {
+			next.Origins = append(next.Origins, mb.withOwnKnowledge(o))
+		}
+	}
+	added := next.Origins[len(s.Origins):]
+	if err := mb.checkOldServers(ctx, keyring.HistoryOf(s), added); err != nil && !q.Force {
+		return answer, err
+	}
+	mb.lookout.forking.Lock()
+	defer mb.lookout.forking.Unlock()
+	if len(added) > 0 {
+		mb.clear(false) // until the old machines have been asked
+	}
+	for _, o := range added {
+		o.At = decided
+		if err := c.SaveOrigin(ctx, s, o); err != nil {
+			return answer, err
+		}
+	}
+	if _, s, err = mb.records.Load(ctx); err != nil {
+		return answer, err
+	}
+	mb.DumpNow()
+	if err := mb.noteRecords(s); err != nil {
+		return answer, err
+	}
+	for _, server := range mb.caller.Servers(mb.history()) {
+		switch {
+		case server.Removed || server.Cluster == s.Identity.ID:
+		case server.Stranger || server.Older:
+			answer.Strangers = append(answer.Strangers, server.Name)
+		default:
+			answer.Rejoin = append(answer.Rejoin, server.Name)
+		}
+	}
+	return answer, nil
+}
+
+// decidedAfter returns the time for an operator's decision. It is later than an earlier one, even if this host's clock is behind.
+func decidedAfter(earlier time.Time) time.Time {
+	return slices.MaxFunc([]time.Time{time.Now().UTC(), earlier.Add(time.Nanosecond)}, time.Time.Compare)
+}
+
+func checkOrigins(origins []client.Origin) error {
+	isDamaged := func(m client.Machine) bool {
+		host, _, err := net.SplitHostPort(m.Join)
+		return !etcd.ValidName(m.Name) || m.Join != "" && (err != nil || net.ParseIP(host) == nil)
+	}
+	if len(origins) > maxOrigins || slices.ContainsFunc(origins, func(o client.Origin) bool {
+		return !etcd.ValidName(o.Cluster) || !split.History{Decided: o.At}.IsValid() || len(o.Machines) > maxMachines || slices.ContainsFunc(o.Machines, isDamaged)
+	}) {
+		return api.Refuse("the backup's list of clusters and machines is damaged: use another backup, or remove \"origins\" from this one")
+	}
+	return nil
+}
+
+// withSuccessors adds the clusters that this host has been in, and that were recovered from one of a backup's origins.
+// The backup may be older than they are, but they have the same VMs, and the old machines are now in them.
+func (mb *Member) withSuccessors(origins []client.Origin) []client.Origin {
+	all := slices.Clone(origins)
+	for _, m := range mb.keyring.State().Machines {
+		if slices.ContainsFunc(origins, func(o client.Origin) bool { return slices.Contains(m.Origins, o.Cluster) }) {
+			all = append(all, client.Origin{Cluster: m.Cluster, Voucher: mb.keyring.Vouch(m.Cluster)})
+		}
+	}
+	return all
+}
+
+// withOwnKnowledge corrects a backup by what this host has seen in that cluster since.
+func (mb *Member) withOwnKnowledge(o client.Origin) client.Origin {
+	state := mb.keyring.State()
+	o.Machines = slices.DeleteFunc(slices.Clone(o.Machines), func(m client.Machine) bool { _, known := state.Find(m.Key); return known })
+	for _, m := range state.Machines {
+		if m.Cluster == o.Cluster && m.Key != "" && !m.Removed {
+			o.Machines = append(o.Machines, m.Machine)
+		}
+	}
+	return o
+}
+
+// checkOldServers refuses a recovery that would end a cluster which is still there.
+func (mb *Member) checkOldServers(ctx context.Context, own split.History, added []client.Origin) error {
+	asking := split.Standing{Name: mb.records.Self(), History: split.History{Cluster: own.Cluster}}
+	for _, o := range added {
+		asking.History.Origins = append(asking.History.Origins, o.Cluster)
+	}
+	servers := slices.DeleteFunc(mb.caller.Servers(asking.History), func(s rollcall.Server) bool { return s.Removed || own.Covers(s.Cluster) })
+	for _, r := range mb.caller.Ask(ctx, asking, servers) {
+		if r.Tie == split.Known && !r.Witness && r.Revision > 0 {
+			return api.Refuse("%s is up, and still has the old cluster, which may have newer disks: run tandem status there, and join this host to it. "+
+				"With --force, %[1]s ends its VMs and joins this cluster", r.Name)
+		}
+	}
+	return nil
+}
+
+// ForgetOld stops waiting for a machine of an old cluster. It reports whether there was one of that name.
+func (mb *Member) ForgetOld(ctx context.Context, c *etcd.Client, s *registry.Snapshot, name string) (found bool, _ error) {
+	for _, o := range s.Origins {
+		if rest := slices.DeleteFunc(slices.Clone(o.Machines), func(m client.Machine) bool { return m.Name == name }); len(rest) < len(o.Machines) {
+			found, o.Machines = true, rest
+			if err := c.SaveOrigin(ctx, s, o); err != nil {
+				return true, err
+			}
+		}
+	}
+	return found, nil
+}

@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rescue
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"tandem/client"
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/node/processes"
+	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
+	"tandem/internal/host/control"
+)
+
+// forecast says what becomes of each VM that should run, if some machines are off. Without a quorum, s may be old.
+func (r *Rescuer) forecast(s *registry.Snapshot, off []string, quorum bool) []client.Forecast {
+	list := []client.Forecast{}
+	for _, v := range s.VMs {
+		if o := r.forecastOf(s, v, off, quorum); o.Fate != "" && !(quorum && o.Fate == client.FateRuns) {
+			list = append(list, o)
+		}
+	}
+	return list
+}
+
+// shouldRun reports whether an operator expects a VM to serve.
+func shouldRun(s *registry.Snapshot, v client.VM) bool {
+	in := observe.InstanceOf(s, v)
+	isOff := in.Primary.State == cluster.PoweredOff && in.Revision >= cluster.Revision(v.Asked)
+	return v.Power && !v.Deleted && !isOff
+}
+
+// serves reports whether a copy's outputs leave.
+func serves(p processes.Replica) bool {
+	return p.Status.Role == observe.RolePrimary && p.Status.State != control.Claiming
+}
+
+// follows reports whether a backup still hears its primary.
+func follows(p processes.Replica) bool { return p.Status.State == control.Replaying }
+
+// forecastOf returns no Fate for a VM that should not run.
+func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, quorum bool) client.Forecast {
+	self, cl := r.Records.Self(), s.Claims[v.Name]
+	forecast := func(is client.Fate, host, format string, args ...any) client.Forecast {
+		return client.Forecast{VM: v.Name, Fate: is, Host: host, Text: fmt.Sprintf(format, args...)}
+	}
+	left := r.serversLeft(s, off, quorum)
+	lost := cmp.Or(strings.Join(slices.DeleteFunc(slices.Clone(off), func(name string) bool { h, _ := s.Node(name); return h.Witness }), " or "), "another server")
+	p, here := r.Table.ReplicaOf(v.Name)
+	switch host, isPrimary := liveCopy(s, v, left, self); {
+	case here && serves(p):
+		return forecast(client.FateRuns, self, "keeps running on %s", self)
+	case quorum && isPrimary:
+		return forecast(client.FateRuns, host, "keeps running on %s", host)
+	case !shouldRun(s, v):
+		return client.Forecast{}
+	case here && p.Status.State != control.Receiving && !r.IsBehind(v.Name), quorum && host != "":
+		if here {
+			host = self
+		}
+		if quorum && !cl.Reserved || cl.Reserved && cl.Node == host {
+			return forecast(client.FateContinues, host, "continues on %s without a reboot, and loses nothing", host)
+		}
+		return forecast(client.FateContinues, host, "continues on %s without a reboot; if %s served clients after the two had lost each other, those writes are lost", host, lost)
+	case len(left) == 0:
+		return forecast(client.FateWaits, "", "stays off, because no server is left")
+	case len(specs.ReplicatedDisks(v.Spec)) == 0:
+		return forecast(client.FateRestarts, preferred(s, left), "boots again")
+	}
+	if current := among(observe.CurrentHosts(s, v), left); quorum && len(current) > 0 && !(cl.Reserved && slices.Contains(off, cl.Node)) {
+		host := preferred(s, current)
+		return forecast(client.FateRestarts, host, "boots again on %s, whose disks are current", host)
+	}
+	if !quorum {
+		s = s.Clone()
+		s.Storage[self] = registry.Storage{VMs: map[string]registry.DiskFiles{v.Name: r.Storage.Files(v.Name)}}
+	}
+	host := observe.BestStaleHost(s, v, left)
+	switch files := s.Storage[host].VMs[v.Name]; {
+	case host == "":
+		return forecast(client.FateWaits, "", "stays off, because no server that is left has its disks: bring %s back, or restore a snapshot", lost)
+	case files.Incomplete:
+		return forecast(client.FateWaits, host, "stays off, because the copy on %s was still being synchronized and may be damaged: bring %s back, or try 'tandem start %s --from-stale %[1]s'", host, lost, v.Name)
+	default:
+		return forecast(client.FateStale, host, "can boot from the copy on %s, which may be stale: it was last written at %s, and it lacks whatever the VM wrote later on %s",
+			host, observe.WrittenAt(files.Written), lost)
+	}
+}
+
+// serversLeft lists the servers that are up.
+func (r *Rescuer) serversLeft(s *registry.Snapshot, off []string, quorum bool) (left []string) {
+	for _, h := range s.Nodes {
+		if _, up := s.Alive[h.Name]; !h.Witness && !slices.Contains(off, h.Name) && (h.Name == r.Records.Self() || up && quorum) {
+			left = append(left, h.Name)
+		}
+	}
+	return left
+}
+
+// liveCopy returns another server that has a VM's primary, or else a backup that could take over.
+func liveCopy(s *registry.Snapshot, v client.VM, left []string, self string) (host string, isPrimary bool) {
+	for _, name := range left {
+		switch c := s.Copies[v.Name][name]; {
+		case !c.Alive || name == self:
+		case c.Token == s.Claims[v.Name].Owner:
+			return name, true
+		case c.State != control.Receiving:
+			host = name
+		}
+	}
+	return host, false
+}
+
+// preferred returns one of some servers, if possible one that is not in maintenance.
+func preferred(s *registry.Snapshot, servers []string) string {
+	return servers[max(0, slices.IndexFunc(servers, func(name string) bool { h, _ := s.Node(name); return !isInMaintenance(h) }))]
+}
+
+func among(list, allowed []string) []string {
+	return slices.DeleteFunc(list, func(name string) bool { return !slices.Contains(allowed, name) })
+}

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ties
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"syscall"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/tiebreak"
+)
+
+// A request for a promise has its term in the query. Release 0.9 sends none and ignores it, and its answer is only the claims, by VM.
+
+// askTime is how long the other server may take to answer.
+const askTime = time.Second
+
+// termedPromise is the answer to a request that has a term. No VM can have the name of one of its fields.
+type termedPromise struct {
+	Term   tiebreak.Term             `json:"@term"`
+	Claims map[string]registry.Claim `json:"@claims"`
+}
+
+var errOrdering = api.Refuse("this server has given the order to switch the other off")
+
+// Promise answers the other server's request for a promise.
+func (k *Keeper) Promise(_ context.Context, query url.Values) (any, error) {
+	term, err := parseTerm(query)
+	if err != nil {
+		return nil, err
+	}
+	var p tiebreak.Promise
+	granted := false
+	switch err := k.step(func(s *tiebreak.Server, now tiebreak.Time) { p, granted = s.Promise(now, term) }); {
+	case err != nil:
+		return nil, err
+	case !granted:
+		return nil, errOrdering
+	case len(query) == 0:
+		return p.Claims, nil
+	}
+	return termedPromise(p), nil
+}
+
+func parseTerm(query url.Values) (tiebreak.Term, error) {
+	if len(query) == 0 {
+		return tiebreak.OldTerm, nil
+	}
+	turn, badTurn := time.ParseDuration(query.Get("turn"))
+	promise, badPromise := time.ParseDuration(query.Get("promise"))
+	t := tiebreak.Term{Turn: tiebreak.Time(turn), Promise: tiebreak.Time(promise)}
+	if badTurn != nil || badPromise != nil || !t.IsValid() {
+		return t, api.Refuse("the term of a promise is not valid: give turn and promise, each as a time of at most %v", time.Duration(tiebreak.MaxTime))
+	}
+	return t, nil
+}
+
+// Waive answers the other server's request to be freed from its promise about a VM.
+func (k *Keeper) Waive(_ context.Context, vm string) (struct{}, error) {
+	granted := false
+	err := k.step(func(s *tiebreak.Server, now tiebreak.Time) { granted = s.Waive(now, vm) })
+	if err == nil && !granted {
+		err = errOrdering
+	}
+	return struct{}{}, err
+}
+
+func (k *Keeper) askWaiver(ctx context.Context, other client.Node, vm string) error {
+	if other.Name == "" {
+		return errNoCluster
+	}
+	return k.Peers.AskPeer(ctx, other, askTime, "DELETE", "promise/"+vm, nil, nil)
+}
+
+func (k *Keeper) askPromise(ctx context.Context, other client.Node, t tiebreak.Term) tiebreak.Outcome {
+	if other.Name == "" {
+		return tiebreak.Outcome{Failed: true}
+	}
+	if k.peer == nil || k.peerAt != other.Join {
+		k.peer, k.peerAt = k.Peers.PeerClient(other, askTime), other.Join
+	}
+	var answer json.RawMessage
+	path := fmt.Sprintf("promise?turn=%dns&promise=%dns", t.Turn, t.Promise)
+	if err := k.Peers.AskBy(ctx, k.peer, other, "POST", path, nil, &answer); err != nil {
+		k.hurry()
+		return tiebreak.Outcome{Failed: true, Silent: !isSignOfLife(err)}
+	}
+	p, err := parsePromise(answer, t)
+	return tiebreak.Outcome{Promise: p, Failed: err != nil}
+}
+
+func parsePromise(answer []byte, asked tiebreak.Term) (tiebreak.Promise, error) {
+	var p termedPromise
+	switch err := json.Unmarshal(answer, &p); {
+	case err != nil:
+		return tiebreak.Promise{}, err
+	case p.Term == asked:
+		return tiebreak.Promise(p), nil
+	case p.Term != tiebreak.Term{}:
+		return tiebreak.Promise{}, errors.New("the other server has answered with another term")
+	}
+	old := tiebreak.Promise{Term: tiebreak.OldTerm}
+	return old, json.Unmarshal(answer, &old.Claims)
+}
+
+// isSignOfLife reports whether a request has failed in a way that needs a running kernel at the other end.
+func isSignOfLife(err error) bool {
+	var op *net.OpError
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) || errors.As(err, new(client.Failure)) ||
+		errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, &op) && op.Op == "remote error"
+}

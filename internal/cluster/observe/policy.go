@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package observe
+
+import (
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/registry"
+)
+
+// PolicyOf returns the planner's policy. Each server plans by itself and carries out only its own actions, so all must come to the
+// same plan. While one of them does not count the growth of copies, no other does.
+func PolicyOf(s *registry.Snapshot) cluster.Policy {
+	p := cluster.DefaultPolicy()
+	for _, h := range s.Nodes {
+		if a, up := s.Alive[h.Name]; up && !h.Witness && !a.Reserves {
+			p.Growth = 0
+		}
+	}
+	return p
+}
+
+// RestoreEpochs is how many epochs a restore from a cluster's backup skips, for the failovers since that backup.
+const RestoreEpochs = 1000
+
+// IsNew reports whether a VM has never run. Filling its disks takes an epoch, but only a start is noted in its State.
+// A VM that is restored from a cluster's backup has no State either, but has run before.
+func IsNew(s *registry.Snapshot, vm string) bool {
+	return s.States[vm].Epoch == 0 && s.Claims[vm].Epoch < RestoreEpochs
+}
+
+// RoomOn returns the bytes that a server has for a VM's first start. Its report of free memory counts only the least that its copies use.
+func RoomOn(s *registry.Snapshot, host string) int64 {
+	p, room := PolicyOf(s), s.Alive[host].Free
+	for _, v := range s.VMs {
+		if size := s.States[v.Name].Memory; s.Copies[v.Name][host].Alive {
+			room -= p.Reserve(size) - size - p.Overhead
+		}
+	}
+	return max(room, 0)
+}

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package probe
+
+import (
+	"slices"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/control"
+)
+
+// All machines of the cluster ask a routed guest. It has no neighbours to ask, so only a third machine can show which of two
+// servers is cut off.
+func isRouted(v client.VM) bool {
+	_, routed := vmspec.Route(v.Spec)
+	return routed
+}
+
+// routedAddresses are known from the VM's record, before the guest has used them.
+func (w *watch) routedAddresses() (list []registry.GuestAddress) {
+	for card, c := range w.cards {
+		cfg, _ := c.Route()
+		for _, ip := range cfg.Addresses {
+			list = append(list, registry.GuestAddress{Card: card, IP: ip})
+		}
+	}
+	return list
+}
+
+// mayHave reports false for an address that a routed card would not let the guest use. Nobody may be asked there.
+func (w *watch) mayHave(a registry.GuestAddress) bool {
+	cfg, routed := w.cards[a.Card].Route()
+	return !routed || a.VLAN == 0 && cfg.Has(a.IP)
+}
+
+// askRouted asks for the addresses of a routed card. Other hosts ask for those that answer at home, and need an answer at each.
+func (w *watch) askRouted(card int) {
+	q := Question{VM: w.vm.Name, Segment: registry.Segment{Card: card}, Card: w.cards[card], Local: w.here.Primary}
+	cfg, _ := q.Card.Route()
+	home := w.primary.Find(client.TestAddress, q.Segment)
+	for i, ip := range cfg.Addresses {
+		if q.Local || slices.Contains(home.Answering, ip) || i == 0 && len(home.Answering) == 0 {
+			q.Stations = append(q.Stations, registry.Station{IP: ip})
+		}
+	}
+	if len(q.Stations) == 0 { // the primary's host has reported addresses that the card does not have
+		return
+	}
+	w.ask(client.TestAddress, q, w.guestPause(), home.Passes())
+	if w.here.Status != nil {
+		uplink := q
+		uplink.LAN.Bridge, uplink.Stations = cfg.Device(), []registry.Station{{IP: cfg.Addresses[0]}}
+		w.ask(client.TestNeighbour, uplink, askEvery, w.passesElsewhere(client.TestNeighbour, q.Segment))
+	}
+	if !q.Local {
+		return
+	}
+	if len(w.records.AgentsOf(w.vm)) == 0 { // a provider's network may answer for the address itself
+		w.findRivals(q)
+		w.findQuestions(q)
+	}
+	home = w.own.Find(client.TestAddress, q.Segment)
+	q.Stations = slices.DeleteFunc(slices.Clone(q.Stations), func(s registry.Station) bool { return !slices.Contains(home.Answering, s.IP) })
+	if home.Passes() && slices.ContainsFunc(w.records.Nodes, func(h client.Node) bool { return h.Witness }) {
+		w.ask(client.TestWitness, q, w.guestPause(), true)
+	}
+}
+
+// findQuestions finds out whether the other hosts' ARP requests reach the primary. In a cloud's subnet they never do, and
+// neither would the announcement of a new primary reach anybody.
+func (w *watch) findQuestions(q Question) {
+	f := registry.Finding{Test: client.TestBroadcasts, Card: q.Segment.Card, Result: client.Pending}
+	switch s := w.seriesOf(client.TestBroadcasts, q); {
+	case slices.ContainsFunc(w.here.Status.Arrivals, func(a control.Arrival) bool { return a.Asked }):
+		f.Result, f.At, f.Steady = client.Passed, w.here.Heard.UTC(), true
+	case len(w.others) > 0:
+		if s.used = w.now; s.lasted(f.Result, w.now) >= askSteady {
+			f.Result, f.Steady = client.Ignored, true
+		}
+	}
+	w.own.Add(f)
+}

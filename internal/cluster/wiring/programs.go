@@ -1,0 +1,189 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wiring
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/cilium/ebpf/asm"
+	"golang.org/x/sys/unix"
+
+	"tandem/internal/host/route"
+)
+
+// filter is the program for the ingress of one device.
+type filter struct {
+	device  route.Device
+	own     bool // the device is a tap or the door
+	program asm.Instructions
+	name    string // changes with the program
+}
+
+func newFilter(d route.Device, own bool, program asm.Instructions) filter {
+	var code bytes.Buffer
+	_ = slices.Clone(program).Marshal(&code, binary.LittleEndian) // loading it reports the error
+	sum := sha256.Sum256(code.Bytes())
+	return filter{d, own, program, fmt.Sprintf("%s%x", filterPrefix, sum[:8])}
+}
+
+// filters lists the taps first, so that no packet reaches a guest whose answer could not leave.
+func (p plan) filters() (list []filter) {
+	for _, g := range p.guests {
+		opening := !g.tap.Up && !g.Running // if the daemon brought it up now, it would have a carrier and swallow packets
+		if g.tap.Index != 0 && !opening && !slices.ContainsFunc(list, func(f filter) bool { return f.device.Index == g.tap.Index }) {
+			list = append(list, newFilter(g.tap, true, p.fromTap(g.tap)))
+		}
+	}
+	if p.door.Index != 0 && len(p.guests) > 0 {
+		list = append(list, newFilter(p.door, true, p.fromDoor()))
+	}
+	for _, d := range p.uplinks {
+		list = append(list, newFilter(d, false, p.fromUplink(d)))
+	}
+	return list
+}
+
+// family is an IP version.
+type family struct {
+	is4       bool
+	etherType uint16
+	from, to  int // where the addresses are in a frame
+	size      int // of an address
+}
+
+var (
+	ipv4     = family{true, unix.ETH_P_IP, 26, 30, 4}
+	ipv6     = family{false, unix.ETH_P_IPV6, 22, 38, 16}
+	arp      = family{true, unix.ETH_P_ARP, 28, 38, 4}
+	families = []family{ipv4, ipv6}
+)
+
+func (p plan) guestsOf(f family) []guest {
+	return slices.DeleteFunc(slices.Clone(p.guests), func(g guest) bool { return g.ip.Is4() != f.is4 })
+}
+
+func only(ip netip.Addr) netip.Prefix { return netip.PrefixFrom(ip, ip.BitLen()) }
+
+// fromUplink takes the guests' packets out of what arrives from the network. The primary gets them if it is here, and the
+// daemon otherwise. The LAN's questions for a guest are only copied, because the server needs them too.
+func (p plan) fromUplink(d route.Device) asm.Instructions {
+	b := begin(actionContinue)
+	b.unlessForeign(func() {
+		for _, f := range []family{ipv4, ipv6, arp} {
+			b.ifFamily(f, func() {
+				for _, g := range p.guestsOf(f) {
+					if f != arp {
+						b.ifIn(destination, only(g.ip), func() {
+							b.untag()
+							b.tryDevice(g.tap)
+							b.redirect(p.door)
+						})
+					}
+					if asked := g.ip; f != ipv4 && g.lan.Index == d.Index {
+						if f == ipv6 {
+							asked = route.SolicitedNode(g.ip)
+						}
+						b.ifIn(destination, only(asked), func() {
+							b.untag()
+							b.copyTo(g.tap)
+						})
+					}
+				}
+			})
+		}
+	})
+	return b.end()
+}
+
+// fromTap sends what a replica has written. A replica is not trusted, so this checks the source address again.
+func (p plan) fromTap(tap route.Device) asm.Instructions {
+	b := begin(actionDrop)
+	for _, f := range []family{ipv4, ipv6, arp} {
+		guests := p.guestsOf(f)
+		at := slices.IndexFunc(guests, func(g guest) bool { return g.tap.Index == tap.Index })
+		if at < 0 {
+			continue
+		}
+		g := guests[at]
+		b.ifFamily(f, func() {
+			b.ifIn(source, only(g.ip), func() {
+				if f != ipv4 { // the guest's answer to the LAN's question
+					b.ifFrom(g.lan.MAC[:], func() { b.redirect(g.lan) })
+				}
+				if f != arp {
+					p.leave(b, f, false)
+				}
+			})
+			if f != arp {
+				b.ifWay(route.Returned, func() { b.ifIn(destination, only(g.ip), func() { b.redirect(p.door) }) })
+			}
+		})
+	}
+	return b.end()
+}
+
+// fromDoor delivers what the daemon has received from another server: packets for a primary here, and packets of a guest
+// elsewhere that must leave here.
+func (p plan) fromDoor() asm.Instructions {
+	b := begin(actionDrop)
+	for _, f := range families {
+		b.ifFamily(f, func() {
+			for _, way := range []route.Way{route.Forwarded, route.Passed} {
+				b.ifWay(way, func() {
+					p.deliver(b, f)
+					b.finish(actionDrop)
+				})
+			}
+			p.leave(b, f, true)
+		})
+	}
+	return b.end()
+}
+
+// deliver gives a packet to its guest, if that has its primary here.
+func (p plan) deliver(b *builder, f family) {
+	for _, g := range p.guestsOf(f) {
+		if g.tap.Index != 0 {
+			b.ifIn(destination, only(g.ip), func() { b.tryDevice(g.tap) })
+		}
+	}
+}
+
+// leave routes a guest's packet. It reaches this server, its guests and its uplinks, and none of its other networks.
+func (p plan) leave(b *builder, f family, fromDoor bool) {
+	for _, ip := range p.own() {
+		if ip.Is4() != f.is4 {
+			continue
+		}
+		b.ifIn(destination, only(ip), func() {
+			if guests := p.guestsOf(f); fromDoor && len(guests) > 0 { // the reverse path filter expects the guest on an uplink
+				b.receiveOn(guests[0].lan)
+			}
+			b.finish(actionAccept)
+		})
+	}
+	p.deliver(b, f)
+	if !fromDoor {
+		for _, g := range p.guestsOf(f) {
+			if g.Enters {
+				b.ifIn(destination, only(g.ip), func() { b.tryDevice(p.door) })
+			}
+		}
+		b.ifWay(route.Through, func() { b.tryDevice(p.door) })
+		b.ifWay(route.Everywhere, func() { b.copyTo(p.door) })
+	}
+	for _, r := range p.exits(f.is4) {
+		b.ifIn(destination, r.To, func() {
+			if p.isUplink(r.Device) {
+				b.toNextHop(r.Device)
+			}
+			b.finish(actionDrop)
+		})
+	}
+	b.finish(actionDrop)
+}

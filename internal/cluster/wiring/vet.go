@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wiring
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"tandem/internal/host/route"
+)
+
+// Opinion is what one server thinks of a new card.
+type Opinion struct {
+	Refusal string       `json:"refusal,omitempty"` // the card would harm this server or another machine
+	Trouble string       `json:"trouble,omitempty"` // it would not work on this server
+	Remote  []netip.Addr `json:"remote,omitempty"`  // its addresses that are in none of this server's subnets
+}
+
+// answerTime is how long a machine on the LAN may take to answer for its address.
+const answerTime = 400 * time.Millisecond
+
+// Vet examines a card before a VM gets it. machines are the addresses of the cluster's machines.
+func Vet(c route.Config, machines []netip.Addr) (o Opinion) {
+	network, err := route.Survey()
+	if err != nil {
+		return o // the wiring reports that
+	}
+	for _, ip := range c.Addresses {
+		g := guest{Card: Card{Config: c}, ip: ip}
+		g.lan, g.onLink = network.Uplink(ip)
+		switch refusal, trouble := CheckAddress(network, ip), g.trouble(); {
+		case refusal != nil:
+			o.Refusal = refusal.Error()
+		case route.IsOwn(ip):
+			o.Refusal = fmt.Sprintf("%v is an address of this server: give the VM an address of its own, or remove this one from the server", ip)
+		case trouble != nil:
+			o.Trouble = trouble.Error()
+		case !g.onLink:
+			o.Remote = append(o.Remote, ip)
+		default:
+			if mac := strangerAt(network, g, machines); mac != nil {
+				o.Refusal = fmt.Sprintf("the machine %v answers at %v, and would be cut off: give the VM an unused address, or switch that machine off first", mac, ip)
+			}
+		}
+	}
+	return o
+}
+
+// strangerAt asks the LAN who has an address. A router may answer for any address, and a cloud for a server that it has given the address to.
+func strangerAt(network route.Network, g guest, machines []netip.Addr) net.HardwareAddr {
+	entry := &netlink.Neigh{LinkIndex: g.lan.Index, IP: g.ip.AsSlice()}
+	if neighbours(g)[g.ip].State&unix.NUD_PERMANENT == 0 {
+		_ = netlink.NeighDel(entry) // it would be an old answer, if there is one
+		entry.Flags = unix.NTF_USE
+		_ = netlink.NeighSet(entry) // if the kernel does not ask, nobody answers
+	}
+	var all map[netip.Addr]netlink.Neigh
+	for end := time.Now().Add(answerTime); len(all[g.ip].HardwareAddr) == 0 && time.Now().Before(end); time.Sleep(answerTime / 20) {
+		all = neighbours(g)
+	}
+	mac, known := all[g.ip].HardwareAddr, slices.Clone(machines)
+	for _, r := range network.Routes {
+		known = append(known, r.Router)
+	}
+	if len(mac) == 0 || bytes.Equal(mac, g.lan.MAC[:]) || slices.ContainsFunc(known, func(ip netip.Addr) bool { return bytes.Equal(all[ip].HardwareAddr, mac) }) {
+		return nil
+	}
+	return mac
+}
+
+// neighbours returns what the kernel knows of the machines on an address's LAN.
+func neighbours(g guest) map[netip.Addr]netlink.Neigh {
+	list, _ := netlink.NeighList(g.lan.Index, netlink.FAMILY_ALL) // the caller looks again
+	all := map[netip.Addr]netlink.Neigh{}
+	for _, n := range list {
+		if ip, ok := netip.AddrFromSlice(n.IP); ok {
+			all[ip.Unmap()] = n
+		}
+	}
+	return all
+}

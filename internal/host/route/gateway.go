@@ -1,0 +1,263 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package route
+
+import (
+	"bytes"
+	"cmp"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"tandem/internal/core/vswitch"
+	"tandem/internal/machine/event"
+)
+
+const (
+	// maxReplies bounds the frames that wait for a guest which keeps asking and takes nothing.
+	maxReplies = 64
+	maxProbes  = 16
+)
+
+// metadata are the services of clouds that give a machine its credentials, apart from those at link-local addresses.
+var metadata = []netip.Addr{netip.MustParseAddr("fd00:ec2::254"), netip.MustParseAddr("fd20:ce::254"), netip.MustParseAddr("100.100.100.200"),
+	netip.MustParseAddr("168.63.129.16"), netip.MustParseAddr("fd00:c1::a9fe:a9fe"), netip.MustParseAddr("fd00:a9fe:a9fe::1"), netip.MustParseAddr("fd00:42::42")}
+
+// isForMetadata reports whether a packet asks such a service for anything but a name.
+func isForMetadata(p Packet) bool {
+	const dnsPort = 53
+	d, isUDP := p.datagram()
+	return slices.Contains(metadata, p.To) && (!isUDP || d.to.Port() != dnsPort)
+}
+
+// gateway translates between a guest's Ethernet and its server's tap. It touches no device. One goroutine calls its methods.
+type gateway struct {
+	Config                // with the MTU and the DNS servers filled in
+	guest     vswitch.MAC // the card's address
+	addresses []*address  // in the order of Config.Addresses
+	send      func(event.Frame)
+	replies   [][]byte // for the guest
+	arena     event.Arena
+}
+
+// address is what the gateway knows of one of the guest's addresses.
+type address struct {
+	ip     netip.Addr
+	exit   Mark       // the way back to where the last packet came from
+	probes []datagram // that wait for the guest's answer
+
+	uplink            atomic.Pointer[vswitch.MAC]    // of the server on the address's LAN; nil if it has none
+	direct, forwarded atomic.Int64                   // when a packet last came that way, as a time since started; 0 for never
+	asked             atomic.Bool                    // the LAN has asked for it
+	confirmed         atomic.Pointer[[]confirmation] // the newest last; a list is never changed
+}
+
+// confirmation says that a machine has got the answer to its probe.
+type confirmation struct {
+	by netip.Addr
+	at time.Time
+}
+
+func (a *address) confirmations() []confirmation {
+	return *cmp.Or(a.confirmed.Load(), new([]confirmation))
+}
+
+func (a *address) confirm(by netip.Addr) {
+	others := slices.DeleteFunc(slices.Clone(a.confirmations()), func(c confirmation) bool { return c.by == by })
+	a.confirmed.Store(new(append(others[max(0, len(others)+1-maxProbes):], confirmation{by, time.Now()})))
+}
+
+// started is the zero of the monotonic times in an address.
+var started = time.Now().Add(-time.Second)
+
+func newGateway(cfg Config, guest vswitch.MAC, send func(event.Frame)) *gateway {
+	g := &gateway{Config: cfg, guest: guest, send: send}
+	for _, ip := range cfg.Addresses {
+		g.addresses = append(g.addresses, &address{ip: ip, exit: Mark{Way: Everywhere}})
+	}
+	return g
+}
+
+// address returns nil if the guest does not have an address.
+func (g *gateway) address(ip netip.Addr) *address {
+	if at := slices.Index(g.Addresses, ip); at >= 0 {
+		return g.addresses[at]
+	}
+	return nil
+}
+
+// toGuest turns a frame from the tap into one for the guest, or reports that there is none. It may change the frame's data.
+func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
+	if a, is := parseARP(f.Data); is {
+		copy(f.Data, g.guest[:])
+		return f, a.op == arpRequest && !g.Has(a.sender.ip) && g.isAsked(a.target.ip) // the next primary's announcement is no conflict
+	}
+	p, ok := ParsePacket(f.Data)
+	if !ok {
+		return f, false
+	}
+	if kind, target := p.discovery(); kind != 0 {
+		return f, kind == neighbourSolicitation && g.isAsked(target) && g.addressed(f, p.To.IsMulticast())
+	}
+	a := g.address(p.To)
+	if a == nil {
+		return f, false
+	}
+	a.arrive(vswitch.MAC(f.Data[6:]))
+	if d, is := p.datagram(); is && isProbe(d) {
+		return g.question(a, d)
+	}
+	return f, g.addressed(f, false)
+}
+
+// isAsked reports whether the LAN's question is for an address of the guest, and notes that.
+func (g *gateway) isAsked(ip netip.Addr) bool {
+	a := g.address(ip)
+	if a != nil {
+		a.asked.Store(true)
+	}
+	return a != nil
+}
+
+// addressed makes a frame come from the gateway, and go to the guest unless it is for a group.
+func (g *gateway) addressed(f event.Frame, group bool) bool {
+	if !group {
+		copy(f.Data, g.guest[:])
+	}
+	copy(f.Data[6:], GatewayMAC[:])
+	return true
+}
+
+// arrive notes the way by which a packet has come. A network that checks source addresses accepts the answer only there.
+func (a *address) arrive(from vswitch.MAC) {
+	switch mark, marked := MarkOf(from); {
+	case !marked:
+		a.exit = Mark{}
+		a.direct.Store(int64(time.Since(started)))
+	case mark.Way == Forwarded:
+		a.exit = Mark{Through, mark.Server}
+		a.forwarded.Store(int64(time.Since(started)))
+	}
+}
+
+// fromGuest handles a frame that the guest has sent, and that the Output Rule has released. It does not change its data.
+func (g *gateway) fromGuest(f event.Frame) {
+	if !vswitch.Check(f) {
+		return
+	}
+	p, isIP := ParsePacket(f.Data)
+	if !isIP {
+		g.handleARP(f.Data)
+		return
+	}
+	if kind, target := p.discovery(); kind != 0 {
+		g.handleDiscovery(kind, target, station{vswitch.MAC(f.Data), p.To}, p.From)
+		return
+	}
+	if d, is := p.datagram(); is && g.handleDHCP(d) {
+		return
+	}
+	if a := g.address(p.From); a != nil && p.To.IsGlobalUnicast() && !isForMetadata(p) {
+		g.forward(a, f)
+	}
+}
+
+func (g *gateway) forward(a *address, f event.Frame) {
+	data, exit := g.arena.Take(len(f.Data)), a.exit.MAC()
+	copy(data, f.Data)
+	copy(data, GatewayMAC[:])
+	copy(data[6:], exit[:])
+	if hops := &data[etherLen+7]; a.ip.Is6() && *hops == onLinkHops { // or the guest could take part in the LAN's neighbour discovery
+		*hops--
+	}
+	g.send(event.Frame{Offload: f.Offload, Data: data})
+}
+
+// handleARP also takes the RARP frame with which a replica announces that it has gone live.
+func (g *gateway) handleARP(frame []byte) {
+	a, is := parseARP(frame)
+	switch {
+	case etherType(frame) == unix.ETH_P_RARP:
+		for _, a := range g.addresses {
+			g.speak(a, station.announce)
+		}
+	case !is:
+	case a.op == arpReply:
+		g.answered(a.sender.ip, station{vswitch.MAC(frame), a.target.ip})
+	case a.op == arpRequest && !a.sender.ip.IsUnspecified() && a.target.ip != a.sender.ip && !g.Has(a.target.ip):
+		g.reply(station{GatewayMAC, a.target.ip}.answer(a.sender, 0)) // for any address, so a guest may believe that it is on a LAN
+	}
+}
+
+func (g *gateway) handleDiscovery(kind byte, target netip.Addr, to station, from netip.Addr) {
+	switch {
+	case kind == routerSolicitation, from.IsUnspecified() && g.Has(target): // a guest that gets its address by hand may never ask for a router
+		g.advertise()
+	case kind == neighbourAdvertisement:
+		g.answered(target, to)
+	case !from.IsUnspecified() && !g.Has(target):
+		g.reply(station{GatewayMAC, target}.answer(station{g.guest, from}, flagRouter))
+	}
+}
+
+// answered passes the guest's answer for one of its addresses on to whoever has asked.
+func (g *gateway) answered(ip netip.Addr, asker station) {
+	a := g.address(ip)
+	if a == nil {
+		return
+	}
+	mark, marked := MarkOf(asker.mac)
+	if marked && mark.Way == probing {
+		g.answerProbes(a)
+		return
+	}
+	if marked { // the question did not say which MAC address it came from
+		asker.mac = vswitch.Broadcast
+		if ip.Is6() {
+			asker.mac = allNodesMAC
+		}
+	}
+	g.speak(a, func(s station) []byte { return s.answer(asker, 0) })
+}
+
+// speak sends a frame to the LAN that gives the server's MAC address for one of the guest's addresses.
+func (g *gateway) speak(a *address, frame func(station) []byte) {
+	if mac := a.uplink.Load(); mac != nil {
+		g.send(event.Frame{Data: frame(station{*mac, a.ip})})
+	}
+}
+
+func (g *gateway) reply(frame []byte) {
+	if len(g.replies) < maxReplies {
+		g.replies = append(g.replies, frame)
+	}
+}
+
+// question turns a probe into a question for the guest's address, which no firewall in the guest drops.
+func (g *gateway) question(a *address, probe datagram) (event.Frame, bool) {
+	kind := probeKind(probe.data[len(probeMagic)])
+	if kind == probeConfirmation {
+		a.confirm(probe.from.Addr())
+	}
+	if kind != probeRequest {
+		return event.Frame{}, false
+	}
+	probe.data = bytes.Clone(probe.data)
+	a.probes = append(a.probes[max(0, len(a.probes)+1-maxProbes):], probe)
+	asker := station{Mark{Way: probing}.MAC(), netip.MustParseAddr("169.254.0.2")}
+	if a.ip.Is6() {
+		asker.ip = netip.MustParseAddr("fe80::2")
+	}
+	return event.Frame{Data: asker.ask(station{g.guest, a.ip})}, true
+}
+
+func (g *gateway) answerProbes(a *address) {
+	for _, probe := range a.probes {
+		probe.data[len(probeMagic)] = byte(probeReply)
+		g.send(event.Frame{Data: datagram{probe.to, probe.from, probe.data}.frame(GatewayMAC, a.exit.MAC())})
+	}
+	a.probes = nil
+}

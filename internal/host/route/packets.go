@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package route
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/tcpip/checksum"
+
+	"tandem/internal/core/vswitch"
+)
+
+// Sizes of headers, in bytes.
+const (
+	etherLen = 14
+	arpLen   = 28
+	ipv4Len  = 20
+	ipv6Len  = 40
+	udpLen   = 8
+)
+
+const (
+	arpRequest = 1
+	arpReply   = 2
+
+	usualHops  = 64
+	onLinkHops = 255 // shows that no router has passed a packet on (RFC 4861 §3.1)
+)
+
+// Messages of neighbour discovery, and their options (RFC 4861 §4, RFC 8106 §5.1).
+const (
+	routerSolicitation     = 133
+	routerAdvertisement    = 134
+	neighbourSolicitation  = 135
+	neighbourAdvertisement = 136
+
+	optionSourceMAC = 1
+	optionTargetMAC = 2
+	optionMTU       = 5
+	optionDNS       = 25
+
+	flagRouter    = 0x80
+	flagSolicited = 0x40
+	flagOverride  = 0x20
+)
+
+var (
+	be          = binary.BigEndian
+	allNodes    = netip.MustParseAddr("ff02::1")
+	allNodesMAC = vswitch.MAC{0x33, 0x33, 0, 0, 0, 1}
+)
+
+// Packet is what the gateway and the daemon read of an IP packet.
+type Packet struct {
+	From, To netip.Addr
+	protocol byte
+	payload  []byte // empty for an IPv4 fragment
+}
+
+// ParsePacket reads the IP packet in a frame, which is hostile input.
+func ParsePacket(frame []byte) (p Packet, ok bool) {
+	if len(frame) < etherLen+ipv4Len {
+		return p, false
+	}
+	switch b := frame[etherLen:]; {
+	case etherType(frame) == unix.ETH_P_IP && b[0]>>4 == 4:
+		p = Packet{From: netip.AddrFrom4([4]byte(b[12:])), To: netip.AddrFrom4([4]byte(b[16:])), protocol: b[9]}
+		const fragmentBits = 0x3fff
+		if head, end := int(b[0]&0xf)*4, min(len(b), int(be.Uint16(b[2:]))); head >= ipv4Len && head <= end && be.Uint16(b[6:])&fragmentBits == 0 {
+			p.payload = b[head:end]
+		}
+		return p, true
+	case etherType(frame) == unix.ETH_P_IPV6 && len(b) >= ipv6Len && b[0]>>4 == 6:
+		end := min(len(b), ipv6Len+int(be.Uint16(b[4:])))
+		return Packet{netip.AddrFrom16([16]byte(b[8:])), netip.AddrFrom16([16]byte(b[24:])), b[6], b[ipv6Len:end]}, true
+	}
+	return p, false
+}
+
+func etherType(frame []byte) uint16 { return be.Uint16(frame[12:]) }
+
+// datagram is a UDP packet.
+type datagram struct {
+	from, to netip.AddrPort
+	data     []byte
+}
+
+func (p Packet) datagram() (d datagram, ok bool) {
+	if p.protocol != unix.IPPROTO_UDP || len(p.payload) < udpLen {
+		return d, false
+	}
+	return datagram{netip.AddrPortFrom(p.From, be.Uint16(p.payload)), netip.AddrPortFrom(p.To, be.Uint16(p.payload[2:])), p.payload[udpLen:]}, true
+}
+
+func (d datagram) frame(to, from vswitch.MAC) []byte {
+	head := be.AppendUint16(be.AppendUint16(be.AppendUint16(nil, d.from.Port()), d.to.Port()), uint16(udpLen+len(d.data)))
+	return Packet{d.from.Addr(), d.to.Addr(), unix.IPPROTO_UDP, slices.Concat(head, []byte{0, 0}, d.data)}.frame(to, from)
+}
+
+// discovery returns the kind of a message of neighbour discovery, or 0. Messages about a neighbour have a target.
+func (p Packet) discovery() (kind byte, target netip.Addr) {
+	if p.protocol != unix.IPPROTO_ICMPV6 || !p.To.Is6() || len(p.payload) < 8 {
+		return 0, target
+	}
+	switch kind = p.payload[0]; {
+	case kind == routerSolicitation:
+		return kind, target
+	case (kind == neighbourSolicitation || kind == neighbourAdvertisement) && len(p.payload) >= 24:
+		return kind, netip.AddrFrom16([16]byte(p.payload[8:]))
+	}
+	return 0, target
+}
+
+// frame encodes a packet of UDP or ICMPv6, and fills in its checksums.
+func (p Packet) frame(to, from vswitch.MAC) []byte {
+	sumAt, hops := 6, byte(usualHops)
+	if p.protocol == unix.IPPROTO_ICMPV6 {
+		sumAt, hops = 2, onLinkHops
+	}
+	addresses, size := slices.Concat(p.From.AsSlice(), p.To.AsSlice()), uint16(len(p.payload))
+	sum := ^checksum.Checksum(slices.Concat(addresses, []byte{0, p.protocol}, be.AppendUint16(nil, size), p.payload), 0)
+	if sum == 0 { // which UDP takes for none
+		sum = 0xffff
+	}
+	be.PutUint16(p.payload[sumAt:], sum)
+	if p.To.Is6() {
+		return ethernet(to, from, unix.ETH_P_IPV6, be.AppendUint16([]byte{0x60, 0, 0, 0}, size), []byte{p.protocol, hops}, addresses, p.payload)
+	}
+	const dontFragment = 0x40
+	head := slices.Concat(be.AppendUint16([]byte{0x45, 0}, ipv4Len+size), []byte{0, 0, dontFragment, 0, hops, p.protocol, 0, 0}, addresses)
+	be.PutUint16(head[10:], ^checksum.Checksum(head, 0))
+	return ethernet(to, from, unix.ETH_P_IP, head, p.payload)
+}
+
+func ethernet(to, from vswitch.MAC, kind uint16, parts ...[]byte) []byte {
+	return slices.Concat(append([][]byte{to[:], from[:], be.AppendUint16(nil, kind)}, parts...)...)
+}
+
+// station is one end of an exchange of ARP or neighbour discovery.
+type station struct {
+	mac vswitch.MAC
+	ip  netip.Addr
+}
+
+// arp is an ARP packet for IPv4 (RFC 826).
+type arp struct {
+	op             uint16
+	sender, target station
+}
+
+func parseARP(frame []byte) (a arp, ok bool) {
+	if len(frame) < etherLen+arpLen || etherType(frame) != unix.ETH_P_ARP {
+		return a, false
+	}
+	at := func(b []byte) station { return station{vswitch.MAC(b), netip.AddrFrom4([4]byte(b[6:]))} }
+	b := frame[etherLen:]
+	return arp{be.Uint16(b[6:]), at(b[8:]), at(b[18:])}, true
+}
+
+func (a arp) frame(to vswitch.MAC) []byte {
+	return ethernet(to, a.sender.mac, unix.ETH_P_ARP, be.AppendUint16([]byte{0, 1, 8, 0, 6, 4}, a.op),
+		a.sender.mac[:], a.sender.ip.AsSlice(), a.target.mac[:], a.target.ip.AsSlice())
+}
+
+// ask builds the question for the address of another station.
+func (s station) ask(other station) []byte {
+	if s.ip.Is4() {
+		return arp{arpRequest, s, station{ip: other.ip}}.frame(other.mac)
+	}
+	message := slices.Concat([]byte{neighbourSolicitation, 7: 0}, other.ip.AsSlice(), []byte{optionSourceMAC, 1}, s.mac[:])
+	return Packet{s.ip, other.ip, unix.IPPROTO_ICMPV6, message}.frame(other.mac, s.mac)
+}
+
+// answer builds the station's answer to such a question. flags are those of a neighbour advertisement.
+func (s station) answer(asker station, flags byte) []byte {
+	if s.ip.Is4() {
+		return arp{arpReply, s, asker}.frame(asker.mac)
+	}
+	if !asker.ip.IsMulticast() {
+		flags |= flagSolicited
+	}
+	message := slices.Concat([]byte{neighbourAdvertisement, 4: flags | flagOverride, 7: 0}, s.ip.AsSlice(), []byte{optionTargetMAC, 1}, s.mac[:])
+	return Packet{s.ip, asker.ip, unix.IPPROTO_ICMPV6, message}.frame(asker.mac, s.mac)
+}
+
+// announce builds what tells a whole LAN where the station is.
+func (s station) announce() []byte {
+	if s.ip.Is4() {
+		return vswitch.GratuitousARP(s.mac, s.ip.As4())
+	}
+	return s.answer(station{allNodesMAC, allNodes}, 0)
+}

@@ -1,0 +1,215 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package route
+
+import (
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"tandem/internal/core/vswitch"
+	"tandem/internal/host/tap"
+	"tandem/internal/machine/event"
+)
+
+const (
+	// surveyEvery is how soon a port notices that the server's uplink has changed.
+	surveyEvery = 2 * time.Second
+	// maxSkipped is how many frames one Recv drops, so that a flood can't stop the replica's loop.
+	maxSkipped = 256
+)
+
+// Port is a routed card's end in a replica. It implements world.Network, and its methods are for one goroutine.
+type Port struct {
+	*tap.Tap
+	gateway *gateway
+	wake    func() // nil until Start
+
+	mtu       atomic.Int32
+	advertise atomic.Bool // a router advertisement is due
+	closed    chan struct{}
+	following sync.WaitGroup
+}
+
+// Open makes the card's tap. It stays without a carrier until Start.
+func Open(cfg Config, guest vswitch.MAC) (*Port, error) {
+	network, err := Survey()
+	if err != nil {
+		return nil, err
+	}
+	if cfg.MTU = network.MTUFor(cfg); len(cfg.DNS) == 0 {
+		cfg.DNS = Resolvers()
+	}
+	t, err := tap.Open(tap.Config{Name: cfg.Device(), MTU: cfg.MTU, MAC: GatewayMAC})
+	if err != nil {
+		return nil, err
+	}
+	p := &Port{Tap: t, gateway: newGateway(cfg, guest, t.Send), closed: make(chan struct{})}
+	p.SetMTU(cfg.MTU)
+	var group membership
+	p.note(network, &group)
+	p.following.Go(func() { p.follow(&group) })
+	return p, nil
+}
+
+// SetMTU gives the gateway the MTU that the machine has, which a backup learns only from its clone. Any goroutine may call it.
+func (p *Port) SetMTU(mtu int) { p.mtu.Store(int32(mtu)) }
+
+// MTU returns what SetMTU has set.
+func (p *Port) MTU() int { return int(p.mtu.Load()) }
+
+// follow keeps up with the server's uplinks until Close.
+func (p *Port) follow(group *membership) {
+	defer group.leave()
+	for {
+		select {
+		case <-p.closed:
+			return
+		case <-time.After(surveyEvery):
+		}
+		if network, err := Survey(); err == nil {
+			p.note(network, group)
+		}
+	}
+}
+
+func (p *Port) note(network Network, group *membership) {
+	for _, a := range p.gateway.addresses {
+		if d, _ := network.Uplink(a.ip); d.Index != 0 {
+			if a.uplink.Store(&d.MAC); a.ip.Is6() {
+				group.join(SolicitedNode(a.ip), d.Index)
+			}
+		}
+	}
+}
+
+// membership keeps an uplink in a multicast group, or else its network card and its switch would drop the LAN's questions.
+type membership struct{ fd, device int }
+
+func (m *membership) join(group netip.Addr, device int) {
+	if m.device == device {
+		return
+	}
+	m.leave()
+	fd, err := unix.Socket(unix.AF_INET6, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return // the next survey tries again
+	}
+	if m.fd, m.device = fd, device; unix.SetsockoptIPv6Mreq(fd, unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, &unix.IPv6Mreq{Multiaddr: group.As16(), Interface: uint32(device)}) != nil {
+		m.leave()
+	}
+}
+
+func (m *membership) leave() {
+	if m.device != 0 {
+		unix.Close(m.fd)
+	}
+	*m = membership{}
+}
+
+// Start gives the tap its carrier, which makes this server's filters deliver the guest's packets here.
+func (p *Port) Start(loop *tap.Loop) error {
+	if err := p.Tap.Start(loop); err != nil {
+		return err
+	}
+	p.AwaitState(true)
+	p.wake = loop.Wake
+	p.following.Go(func() {
+		for pause := time.Duration(0); ; pause = advertiseEvery {
+			select {
+			case <-p.closed:
+				return
+			case <-time.After(pause):
+				p.advertise.Store(true)
+				loop.Wake()
+			}
+		}
+	})
+	return nil
+}
+
+// Send implements world.Network.
+func (p *Port) Send(f event.Frame) {
+	g := p.gateway
+	g.MTU = p.MTU()
+	if g.fromGuest(f); len(g.replies) > 0 && p.wake != nil {
+		p.wake()
+	}
+}
+
+// Recv implements world.Network.
+func (p *Port) Recv() (f event.Frame, ok bool) {
+	g := p.gateway
+	if p.advertise.Load() {
+		p.advertise.Store(false)
+		g.MTU = p.MTU()
+		g.advertise()
+	}
+	if len(g.replies) > 0 {
+		f.Data, g.replies = g.replies[0], g.replies[1:]
+		return f, true
+	}
+	for range maxSkipped {
+		if f, ok = p.Tap.Recv(); !ok {
+			return f, false
+		}
+		if f, ok = g.toGuest(f); ok {
+			return f, true
+		}
+	}
+	p.wake()
+	return event.Frame{}, false
+}
+
+// Arrival says how long ago a packet for an address came by each way. An age is 0 if none has.
+type Arrival struct {
+	Address           netip.Addr
+	Direct, Forwarded time.Duration
+	Confirmed         map[netip.Addr]time.Duration // by the machine that has got the answer to its probe
+	Asked             bool                         // the LAN has asked for the address
+}
+
+// Arrivals returns an entry for each of the guest's addresses. Any goroutine may call it.
+func (p *Port) Arrivals() (list []Arrival) {
+	for _, a := range p.gateway.addresses {
+		direct, forwarded := a.direct.Load(), a.forwarded.Load()
+		now := time.Since(started) + 1
+		age := func(at int64) time.Duration {
+			if at == 0 {
+				return 0
+			}
+			return now - time.Duration(at)
+		}
+		confirmed := map[netip.Addr]time.Duration{}
+		for _, c := range a.confirmations() {
+			confirmed[c.by] = time.Since(c.at)
+		}
+		list = append(list, Arrival{a.ip, age(direct), age(forwarded), confirmed, a.asked.Load()})
+	}
+	return list
+}
+
+// Close removes the tap. The packets that still wait in it go to the daemon, because the network may be sending them to
+// this server long after a handover.
+func (p *Port) Close() error {
+	select {
+	case <-p.closed:
+		return nil
+	default:
+	}
+	close(p.closed)
+	p.following.Wait()
+	if p.wake != nil {
+		returned := Mark{Way: Returned}.MAC()
+		for _, f := range p.Unplug() {
+			if _, marked := MarkOf(vswitch.MAC(f.Data[6:])); !marked {
+				copy(f.Data[6:], returned[:])
+				p.Tap.Send(f)
+			}
+		}
+	}
+	return p.Tap.Close()
+}

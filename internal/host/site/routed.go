@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package site
+
+import (
+	"cmp"
+	"errors"
+	"sync"
+
+	"tandem/internal/core/vswitch"
+	"tandem/internal/core/world"
+	"tandem/internal/host/route"
+	"tandem/internal/host/tap"
+	"tandem/internal/machine"
+)
+
+// routedCard holds the port of a VM's routed card. A backup opens it at its start, while it still has the rights.
+type routedCard struct {
+	mu      sync.Mutex
+	port    *route.Port
+	slot    int
+	started bool // the replica has the port
+}
+
+func (r *routedCard) prepare(cfg route.Config, slot int, mac vswitch.MAC) (err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.port == nil || r.started {
+		r.slot, r.started = slot, false
+		r.port, err = route.Open(cfg, mac)
+	}
+	return err
+}
+
+func (r *routedCard) start(cfg route.Config, slot int, mac vswitch.MAC, loop *tap.Loop) (world.Network, error) {
+	if err := r.prepare(cfg, slot, mac); err != nil {
+		return nil, err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.started = true
+	if err := r.port.Start(loop); err != nil {
+		return nil, errors.Join(err, r.port.Close())
+	}
+	return r.port, nil
+}
+
+func (r *routedCard) release() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.port != nil {
+		r.port.Close()
+		r.port = nil
+	}
+}
+
+// SizeRoutedCard tells the routed card, if there is one, the MTU that it has among a machine's devices.
+func (s *Site) SizeRoutedCard(devices []machine.Device) {
+	r := &s.routed
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.port != nil && r.slot < len(devices) {
+		r.port.SetMTU(cmp.Or(int(devices[r.slot].MTU), EthernetMTU))
+	}
+}
+
+// RoutedMTU returns the MTU of the routed card, or 0 if there is none. Any goroutine may call it.
+func (s *Site) RoutedMTU() int {
+	r := &s.routed
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.port == nil {
+		return 0
+	}
+	return r.port.MTU()
+}
+
+// Arrivals says by which ways packets reach the routed card of a primary. Any goroutine may call it.
+func (s *Site) Arrivals() []route.Arrival {
+	r := &s.routed
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.port == nil || !r.started {
+		return nil
+	}
+	return r.port.Arrivals()
+}

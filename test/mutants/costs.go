@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// ofCosts are bugs in the rules that keep the time and the memory of a copy down.
+var ofCosts = []mutant{
+	{"costs: short programs get the host's MMU", "internal/machine/x86/cpu/paging.go",
+		"\t\tc.ctx.account.addPage(c.Step(), vpage, off)\n", "", "./internal/machine/x86/cpu", "TestProgramEarnsItsMappings", ""},
+	{"costs: the host's price is ignored", "internal/machine/x86/direct/budget.go",
+		"2 * c.mmu.Price()", "int64(10_000)", "./internal/machine/x86/cpu", "TestProgramEarnsItsMappings", ""},
+	{"costs: a server's workers wait like short programs", "internal/machine/x86/cpu/engine_direct.go",
+		"int64(c.Step()-a.began)/ageShare", "0", "./internal/machine/x86/cpu", "TestProgramEarnsItsMappings", ""},
+	{"costs: a cold program is translated twice", "internal/machine/x86/cpu/engine_direct.go",
+		"a.translated * traceCost", "0", "./internal/machine/x86/cpu", "TestProgramEarnsItsMappings", ""},
+	{"costs: a page counts at each miss", "internal/machine/x86/cpu/engine_direct.go",
+		"\t\t*word |= bit\n", "", "./internal/machine/x86/cpu", "TestMappingsAreEstimated", ""},
+	{"costs: a lost CPU raises the price", "internal/host/mmu/price.go",
+		"min(took, outlier*p.mean)", "took", "./internal/host/mmu", "TestPrice", ""},
+	{"costs: the kernel settles in a boot loader", "internal/machine/x86/cpu/engine_settled.go",
+		"s.rested || !s.ranPrograms", "s.rested", "./internal/machine/x86/cpu", "TestSettlesAtRest", ""},
+	{"costs: the kernel settles during the boot", "internal/machine/x86/cpu/engine_settled.go",
+		" && step-s.restStep < restSteps", "", "./internal/machine/x86/cpu", "TestSettlesAtRest", ""},
+	{"costs: the first load keeps the traces of an idle guest", "internal/machine/x86/cpu/engine_settled.go",
+		"\t\te.flush.expectWorkload(e.jit.Stats.Insts)\n", "", "./internal/machine/x86/cpu", "TestSettlesAtRest", ""},
+	{"costs: a flush releases the thunks of traces", "internal/machine/x86/jit/cache.go",
+		"return c.rw[c.used:]", "return c.rw", "./internal/machine/x86/cpu", "TestFlushReleasesCode", ""},
+	{"costs: a flush releases the thunks of direct code", "internal/machine/x86/direct/cache.go",
+		"return c.rw[c.thunks.end:]", "return c.rw", "./internal/machine/x86/cpu", "TestFlushReleasesCode", ""},
+	{"costs: the host takes the code behind the unused part", "internal/host/codemem/codemem.go",
+		"(int(at)+len(unused))&^(hugePage-1)", "len(m.RW)", "./internal/host/codemem", "TestRelease", ""},
+	{"costs: a backup gets no hashes", "internal/core/replica/primary.go",
+		"r.ft.KeepsLog() || ", "", "./internal/core/replica", "TestHashesNeedAReader", ""},
+	{"costs: an archive gets no hashes", "internal/core/replica/primary.go",
+		"r.cfg.Sink != nil || r.archiver != nil", "r.cfg.Sink != nil", "./internal/core/replica", "TestHashesNeedAReader", ""},
+	{"costs: a VM that has run is refused its start", "internal/cluster/place.go",
+		"v.in.New && s.room()", "s.room()", "./internal/cluster", "TestGrowthOfOtherCopies", ""},
+	{"costs: two releases come to different plans", "internal/cluster/observe/policy.go",
+		"p.Growth = 0", "p.Growth++", "./internal/cluster/node/planner", "TestGrowthWaitsForAllServers", ""},
+	{"costs: the other copies never grow", "internal/cluster/place.go",
+		"\ts.growth += p.policy.growth(size.Memory)\n", "", "./internal/cluster", "TestGrowthOfOtherCopies", ""},
+}
