@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -59,6 +60,9 @@ func deleteDiskCommand() *cobra.Command {
 	return c
 }
 
+// deletionTime is how long tandem delete waits for the VM's copies to end.
+const deletionTime = 20 * time.Second
+
 func deleteCommand() *cobra.Command {
 	var withDisks bool
 	c := asking("delete NAME", "Stop and delete a VM; its disks are kept unless --delete-disks is given", 1, 1, "the name of a VM",
@@ -72,9 +76,14 @@ func deleteCommand() *cobra.Command {
 				return err
 			}
 			tellFateOfDisks(c.ErrOrStderr(), v, withDisks)
+			// The deletion is stored, so it is no failure if it takes longer.
+			if _, err := daemon.Wait(ctx, list[0], client.UntilGone, deletionTime); client.NotYet.Is(err) {
+				fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %v\n", err)
+			}
 			return nil
 		})
-	c.Long = "The VM is stopped as in a power cut. Its snapshots and its disks in stores or on shared devices always stay.\n" +
+	c.Long = "The command returns when the name is free again, or warns after " + deletionTime.String() + ".\n" +
+		"The VM is stopped as in a power cut. Its snapshots and its disks in stores or on shared devices always stay.\n" +
 		"Its replicated disks stay as files on the hosts, where tandem disk list shows them, unless --delete-disks is given."
 	c.Example = "  tandem delete db\n  tandem delete test --delete-disks"
 	c.Flags().BoolVar(&withDisks, "delete-disks", false, "also delete its replicated disks, on all hosts")

@@ -101,7 +101,10 @@ func (s *Snapshot) VM(name string) (client.VM, bool) {
 
 // Free reports whether a new VM may have a name.
 func (s *Snapshot) Free(name string) error {
-	if _, is := s.VM(name); is {
+	switch v, is := s.VM(name); {
+	case v.Deleted:
+		return fmt.Errorf("there is a VM %s already, which is being deleted: try again when tandem list no longer shows it", name)
+	case is:
 		return fmt.Errorf("there is a VM %s already: choose another name, or tandem delete %s", name, name)
 	}
 	return nil

@@ -134,3 +134,14 @@ func TestHostileDefinition(t *testing.T) {
 		t.Errorf("a boot file that is not in the stream: %v", err)
 	}
 }
+
+// An import must not add its snapshot to a VM that is about to go, and then report success without a VM.
+func TestImportWhileDeleted(t *testing.T) {
+	for _, deleted := range []bool{false, true} {
+		s := &registry.Snapshot{VMs: []client.VM{{Name: "db", Deleted: deleted}}}
+		plan, err := (&Creator{}).planImport(t.Context(), s, client.ImportRequest{}, &client.Imported{VM: "db"}, &snapshots.Definition{}, snapshot.Header{VM: "db"})
+		if plan != nil || client.VMExists.Is(err) != deleted {
+			t.Errorf("with Deleted %v, the import plans %v and returns %v", deleted, plan, err)
+		}
+	}
+}

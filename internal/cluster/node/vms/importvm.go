@@ -18,6 +18,7 @@ import (
 	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/stores"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
@@ -74,7 +75,9 @@ type importPlan struct {
 
 // planImport decides which VM an import creates, or returns nil if it only stores the snapshot.
 func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q client.ImportRequest, done *client.Imported, d *snapshots.Definition, h snapshot.Header) (*importPlan, error) {
-	switch _, exists := s.VM(done.VM); {
+	switch v, exists := s.VM(done.VM); {
+	case v.Deleted: // The user wants the VM back, and not a snapshot for one that is about to go.
+		return nil, observe.CheckFree(s, done.VM)
 	case exists && forNewVM(q):
 		return nil, api.Failf(http.StatusConflict, "there is a VM %s already: give --name for a new VM, or leave out --disk, --network, --ft and --start to add the snapshot to this one", done.VM)
 	case exists:
