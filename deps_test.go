@@ -307,3 +307,31 @@ func TestUnsafeIsListed(t *testing.T) {
 		}
 	}
 }
+
+// Only the parts of the daemon that run a guest themselves, and the daemon as a whole, are built with a JIT.
+func TestClusterNeedsNoMachine(t *testing.T) {
+	rules := policy(t)
+	var path func(name string) []string
+	clean := map[string]bool{}
+	path = func(name string) []string {
+		if strings.HasSuffix(name, "/jit") {
+			return []string{name}
+		}
+		if clean[name] {
+			return nil
+		}
+		for _, next := range rules[name] {
+			if rest := path(next); rest != nil {
+				return append([]string{name}, rest...)
+			}
+		}
+		clean[name] = true
+		return nil
+	}
+	for name := range rules {
+		runsGuests := name == "internal/cluster/node" || name == "internal/cluster/node/archives"
+		if imports := path(name); within(name, "internal/cluster") && !runsGuests && imports != nil {
+			t.Errorf("the cluster depends on a JIT: %s", strings.Join(imports, " -> "))
+		}
+	}
+}

@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/internal/cli/assemble"
-	"tandem/internal/host/control"
+	"tandem/internal/host/control/server"
 )
 
 // exitError carries an exit code without a message of its own.
@@ -36,7 +36,7 @@ func Main(args []string) int {
 	if !signal.Ignored(syscall.SIGHUP) { // by nohup
 		signals = append(signals, syscall.SIGHUP)
 	}
-	control.Program = readBuild().String()
+	server.Program = readBuild().String()
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
 	defer stop()
 	root := newRoot()

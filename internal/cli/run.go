@@ -15,7 +15,7 @@ import (
 
 	"tandem/internal/cli/assemble"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replay"
 	"tandem/internal/host"
 	"tandem/internal/host/process"
 	"tandem/internal/host/ram"
@@ -48,7 +48,7 @@ func runCommand() *cobra.Command {
 				return usageError{errors.New("--keep-clock works only with a snapshot: give one with --snapshot")}
 			}
 			if record != "" && v.Spec.Engine == vmspec.EngineKVM {
-				return usageError{errors.New("--record: " + replica.NeedsReplay)}
+				return usageError{errors.New("--record: " + replay.NotOnKVM)}
 			}
 			if err := confine.check(); err != nil {
 				return err

@@ -18,6 +18,8 @@ const (
 	MaxNativeCPUs   = catalog.MaxNativeCPUs
 	MinFirmwareRAM  = catalog.MinFirmwareRAM
 	MaxSerial       = catalog.MaxSerial
+	FirmwareVersion = catalog.FirmwareVersion
+	NativeVersion   = catalog.NativeVersion
 	HardwareVersion = catalog.HardwareVersion
 
 	NoDevice      = catalog.NoDevice

@@ -14,7 +14,7 @@ import (
 	"tandem/internal/machine/mem"
 	"tandem/internal/machine/state"
 	"tandem/internal/machine/x86/cpumodel"
-	"tandem/internal/machine/x86/pc"
+	"tandem/internal/machine/x86/pc/layout"
 )
 
 // Config is all that a machine is built from. Two copies of a VM have equal ones.
@@ -139,7 +139,7 @@ func (c *Config) check(ram uint64) error {
 		return err
 	}
 	if c.Boot.Mode.PCFirmware() {
-		if err := pc.CheckFirmware(&c.Boot, c.RAM); err != nil {
+		if err := layout.CheckFirmware(&c.Boot, c.RAM); err != nil {
 			return err
 		}
 	}

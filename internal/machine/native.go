@@ -12,9 +12,6 @@ import (
 	"tandem/internal/machine/x86/pc"
 )
 
-// NativeVersion is the first machine version that can run on the host's processors.
-const NativeVersion = 14
-
 const (
 	// lookDelay is how long after an access the machine is looked at, if it has emitted nothing. The access may have
 	// printed a character, made room for an input or reported a crash.

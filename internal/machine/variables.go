@@ -7,9 +7,6 @@ import (
 	"tandem/internal/machine/x86/pc"
 )
 
-// FirmwareVersion is the first machine version in which an x86-64 guest has a UUID and can boot through firmware.
-const FirmwareVersion = 13
-
 // Variables returns the flash with the UEFI variables that the machine is made with, or nil if it has no flash.
 func (c *Config) Variables() []byte { return pc.Variables(&c.Boot) }
 

@@ -17,7 +17,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/host/control"
 	"tandem/internal/host/site"
 )
@@ -137,7 +137,7 @@ func (r *Replica) store() {
 
 // change enters a state, and logs that with the other fields of an event.
 func (r *Replica) change(to string, e control.Record) {
-	e.Kind, e.From, e.To = string(replica.StateChanged), r.State, to
+	e.Kind, e.From, e.To = string(report.StateChanged), r.State, to
 	r.State, r.since = to, time.Now()
 	r.Machine.cluster.world.Logf("%s: the copy of %s is %s in epoch %d", r.Machine.Name, r.VM, to, r.epoch)
 	r.Log(e)

@@ -13,7 +13,7 @@ import (
 	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/ft"
 )
 
 // A host is unfit for a VM while one of its own checks fails for something that the VM needs: a bridge, a
@@ -37,7 +37,7 @@ type need struct {
 
 func needsOf(s client.Spec) (list []need) {
 	hang, _ := time.ParseDuration(s.HangTimeout)
-	longer := max(hang-time.Duration(replica.DefaultHangTimeout), 0)
+	longer := max(hang-time.Duration(ft.DefaultHangTimeout), 0)
 	for key, t := range TargetsOf([]client.VM{{Spec: s}}) {
 		switch t.Kind {
 		case client.KindBridge, client.KindUplink:

@@ -16,7 +16,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/world/checksum"
 )
 
 // UserOf finds the VM that has a replicated disk in one of its drives.
@@ -138,7 +138,7 @@ func VerificationOf(s *registry.Snapshot, v client.VM) *client.Verification {
 		return nil
 	}
 	r := s.Verification(v)
-	told := &client.Verification{Rate: cmp.Or(r.Rate, replica.DefaultVerifyRate), Newest: r.Newest, Completed: r.Completed,
+	told := &client.Verification{Rate: cmp.Or(r.Rate, checksum.DefaultVerifyRate), Newest: r.Newest, Completed: r.Completed,
 		IsDefault: r.Every == 0 && !r.Never && r.Rate == 0}
 	if !r.Never {
 		told.Every, told.Next = cmp.Or(r.Every, int64(defaultVerifyEvery/time.Second)), r.Next

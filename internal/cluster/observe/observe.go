@@ -19,7 +19,7 @@ import (
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 	"tandem/internal/image"
-	"tandem/internal/machine"
+	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/event"
 )
 
@@ -74,7 +74,7 @@ func HostOf(h client.Node, alive map[string]registry.Alive, seen HostSeen) clust
 	if _, ok := kvmOf(a); ok {
 		out.Labels = append(out.Labels, KVMLabel)
 	}
-	if slices.ContainsFunc(a.Versions, func(v uint32) bool { return v >= machine.HardwareVersion }) {
+	if slices.ContainsFunc(a.Versions, func(v uint32) bool { return v >= catalog.HardwareVersion }) {
 		out.Labels = append(out.Labels, hardwareLabel)
 	}
 	for _, v := range a.Versions {
@@ -93,7 +93,7 @@ const (
 // WithAVX512 is appended to the architecture of guests that have AVX-512.
 const WithAVX512 = " with AVX-512"
 
-// hardwareLabel is that of the hosts which run machine.HardwareVersion, and of the VMs which need that.
+// hardwareLabel is that of the hosts which run catalog.HardwareVersion, and of the VMs which need that.
 const hardwareLabel = "machine version 14"
 
 // guestLabel is the label of hosts that can translate an architecture. RISC-V guests need none, because they run anywhere.

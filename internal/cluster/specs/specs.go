@@ -16,7 +16,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
-	"tandem/internal/machine"
+	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
 )
 
@@ -28,7 +28,7 @@ func BootsPCFirmware(s client.Spec) bool { return slices.Contains(s.Labels, Firm
 
 // FirmwareLabels returns the label of a host that runs these machine versions, if it has one.
 func FirmwareLabels(versions []uint32) []string {
-	if slices.ContainsFunc(versions, func(v uint32) bool { return v >= machine.FirmwareVersion }) {
+	if slices.ContainsFunc(versions, func(v uint32) bool { return v >= catalog.FirmwareVersion }) {
 		return []string{FirmwareLabel}
 	}
 	return nil
@@ -37,13 +37,13 @@ func FirmwareLabels(versions []uint32) []string {
 // VersionFor returns the machine version that a VM boots with, when most hosts run the version common.
 func VersionFor(s client.Spec, common uint32) uint32 {
 	if s.Engine == vmspec.EngineKVM {
-		return max(common, machine.NativeVersion)
+		return max(common, catalog.NativeVersion)
 	}
 	if needs, _ := vmspec.NeedsHardware(s); needs {
-		return max(common, machine.HardwareVersion)
+		return max(common, catalog.HardwareVersion)
 	}
 	if BootsPCFirmware(s) {
-		return max(common, machine.FirmwareVersion)
+		return max(common, catalog.FirmwareVersion)
 	}
 	return common
 }

@@ -63,6 +63,9 @@ func Defaults() Config {
 	}
 }
 
+// DefaultHangTimeout is the default of replica.Config.HangTimeout.
+const DefaultHangTimeout = 10 * Second
+
 // WithTimeout returns the config with the detection timeout t and what is
 // derived from it.
 func (c Config) WithTimeout(t Time) Config {

@@ -200,3 +200,6 @@ func (c *cursor) compare(seq event.Seq, want event.Hash) error {
 func (c *cursor) diverged(seq event.Seq, place Place, want, got string) error {
 	return &Divergence{Seq: seq, Step: c.m.Step(), Place: place, Want: want, Got: got, Recent: c.recent.list()}
 }
+
+// NotOnKVM is why a VM with checkpoints can't be recorded.
+const NotOnKVM = "a VM on KVM does not execute deterministically, so it can't be recorded or replayed: run it with --engine jit"

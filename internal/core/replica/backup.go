@@ -10,6 +10,7 @@ import (
 	"tandem/internal/core/ft"
 	"tandem/internal/core/migrate"
 	"tandem/internal/core/replay"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -64,7 +65,7 @@ func (r *backup) poll() {
 	if err == nil {
 		r.replaceDevices(devices)
 	} else {
-		r.report(Event{Kind: Trouble, Text: "fencing older epochs: " + err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: "fencing older epochs: " + err.Error()})
 	}
 	r.ft.Fenced(r.now, q.epoch, err)
 }
@@ -107,7 +108,7 @@ func (r *backup) changed(c ft.Changed) {
 		return
 	}
 	st := r.ft.Status()
-	r.report(Event{Kind: Drain, Seq: st.Acked, Text: fmt.Sprintf("%d entries to execute", st.Acked-st.Backup.Executed)})
+	r.report(Event{Kind: report.Drain, Seq: st.Acked, Text: fmt.Sprintf("%d entries to execute", st.Acked-st.Backup.Executed)})
 }
 
 func (r *backup) claimed(epoch event.Epoch, o ft.Outcome, rec world.Record) {
@@ -191,7 +192,7 @@ func (r *backup) turn() (next ft.Time) {
 	r.inspect()
 	_, exited := r.m.Exited()
 	if err := r.ft.Executed(r.now, r.progress(), exited); err != nil {
-		r.report(Event{Kind: Trouble, Text: err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: err.Error()})
 	}
 	r.act()
 	if wait == replay.WaitBudget || r.mayRunAhead() {
@@ -294,7 +295,7 @@ func (r *backup) diverged(err error) {
 	if d := (*replay.Divergence)(nil); errors.As(err, &d) {
 		seq = d.Seq
 	}
-	r.report(Event{Kind: Diverged, Seq: seq, Text: err.Error()})
+	r.report(Event{Kind: report.Diverged, Seq: seq, Text: err.Error()})
 	r.ft.Diverged(r.now, done, r.rep.LastOutput(), seq, err.Error())
 }
 
@@ -321,13 +322,13 @@ func (r *backup) goLive(a ft.GoLive) {
 	p.beginAnnouncing()
 	r.w.Channel.Release()
 	if !r.w.Channel.Welcome() {
-		r.report(Event{Kind: Trouble, Text: "this copy has no address for a new backup to connect to, so the VM stays unprotected; start backups with --listen"})
+		r.report(Event{Kind: report.Trouble, Text: "this copy has no address for a new backup to connect to, so the VM stays unprotected; start backups with --listen"})
 	}
 	if !a.Restart {
 		p.repeat(a.Released)
 		p.reissue(&r.follower)
 	}
-	r.report(Event{Kind: WentLive, Epoch: a.Epoch, Seq: a.Seq})
+	r.report(Event{Kind: report.WentLive, Epoch: a.Epoch, Seq: a.Seq})
 }
 
 // handTo gives the machine to the primary that this copy is now, with what it has done ahead.
@@ -340,7 +341,7 @@ func (r *backup) handTo(p *primary, a ft.GoLive) error {
 	case a.Restart:
 		return r.boot(p, a)
 	case a.Diverged:
-		r.report(Event{Kind: Trouble, Epoch: a.Epoch, Seq: a.Seq, Text: "this copy has diverged but continues anyway (on-divergence=continue): " +
+		r.report(Event{Kind: report.Trouble, Epoch: a.Epoch, Seq: a.Seq, Text: "this copy has diverged but continues anyway (on-divergence=continue): " +
 			"check the VM's data, which may differ from what clients have seen"})
 		end = r.rep.Abandon
 	}
@@ -391,7 +392,7 @@ func (r *backup) boot(p *primary, a ft.GoLive) error {
 	if r.w.Starts != nil {
 		p.starting.await(r.now)
 	}
-	r.report(Event{Kind: Restarted, Epoch: a.Epoch, Seq: a.Seq,
+	r.report(Event{Kind: report.Restarted, Epoch: a.Epoch, Seq: a.Seq,
 		Text: "this copy had diverged from the log of the lost primary: the VM boots from its disk (on-divergence=restart)"})
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replay"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 )
 
@@ -134,7 +135,7 @@ func (r *Replica) arrived(l *line, ev world.ChannelEvent) (cloned bool) {
 			r.fail(ev.Err)
 			break
 		}
-		r.report(Event{Kind: Trouble, Text: ev.Err.Error()}) // the peer was lost already: the detector decides
+		r.report(Event{Kind: report.Trouble, Text: ev.Err.Error()}) // the peer was lost already: the detector decides
 	default:
 		if d := r.role.detector(l); d != nil {
 			r.sense(d, l, ev)
@@ -165,7 +166,7 @@ func (r *Replica) sense(d detector, l *line, ev world.ChannelEvent) {
 
 func (r *Replica) disconnected(l *line, err error) {
 	if passive := l.follower != nil && l.follower.Peer().Passive; err != nil && !passive { // a recorder leaves in this way
-		r.report(Event{Kind: Trouble, Text: "the logging channel closed: " + err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: "the logging channel closed: " + err.Error()})
 	}
 	r.role.disconnected(l)
 }

@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/migrate"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine/event"
 )
 
@@ -52,7 +53,7 @@ func (r *primary) attach(l *line, who ft.Peer) {
 	}
 	if err != nil {
 		r.endClone()
-		r.report(Event{Kind: Trouble, Text: "clone: " + err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: "clone: " + err.Error()})
 		r.turnAway(l, nil)
 		return
 	}
@@ -83,7 +84,7 @@ func (r *primary) beginClone(who ft.Peer) error {
 	r.source, r.clone = source, clone{began: began}
 	r.stats.ClonePause, r.stats.CloneTime, r.stats.CloneBytes = 0, 0, 0
 	seq, _ := r.engine.Executed()
-	r.report(Event{Kind: CloneBegan, Seq: seq, Text: fmt.Sprintf("%d MiB of memory", r.m.Config().RAM>>20)})
+	r.report(Event{Kind: report.CloneBegan, Seq: seq, Text: fmt.Sprintf("%d MiB of memory", r.m.Config().RAM>>20)})
 	r.stood(began)
 	return nil
 }
@@ -175,7 +176,7 @@ func (r *primary) freeze() error {
 	}
 	r.stood(began)
 	p := r.source.Progress()
-	r.report(Event{Kind: CloneFrozen, Seq: r.clone.seq,
+	r.report(Event{Kind: report.CloneFrozen, Seq: r.clone.seq,
 		Text: fmt.Sprintf("after %d rounds; %d pages remain to be sent as they were at this step", p.Round+1, p.Pages)})
 	return nil
 }
@@ -207,7 +208,7 @@ func (r *primary) sendPart() {
 	r.noteProgress()
 	if r.source.Ended() {
 		r.stats.Clones++
-		r.report(Event{Kind: CloneSent, Seq: c.seq, Text: fmt.Sprintf("%d MiB in %.2f s; the guest was paused for %.1f ms",
+		r.report(Event{Kind: report.CloneSent, Seq: c.seq, Text: fmt.Sprintf("%d MiB in %.2f s; the guest was paused for %.1f ms",
 			r.stats.CloneBytes>>20, float64(r.stats.CloneTime)/float64(ft.Second), float64(r.stats.ClonePause)/float64(ft.Millisecond))})
 		r.endClone()
 	}
@@ -230,7 +231,7 @@ func (r *primary) noteProgress() {
 	r.stats.CloneBytes, r.stats.CloneRound, r.stats.CloneLeft = uint64(p.Bytes), p.Round, p.Left+p.Written
 	if p.Round != r.clone.round {
 		r.clone.round = p.Round
-		r.report(Event{Kind: CloneRound, Text: fmt.Sprintf("round %d: %d pages written meanwhile; %d MiB sent in %.2f s",
+		r.report(Event{Kind: report.CloneRound, Text: fmt.Sprintf("round %d: %d pages written meanwhile; %d MiB sent in %.2f s",
 			p.Round, p.Pages, p.Bytes>>20, float64(r.stats.CloneTime)/float64(ft.Second))})
 	}
 }

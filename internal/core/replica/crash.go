@@ -7,6 +7,7 @@ import (
 	"math/bits"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine/crash"
 	"tandem/internal/machine/event"
 )
@@ -49,7 +50,7 @@ func knownCrashes(c crash.Record) uint64 {
 func (r *primary) reportCrash() {
 	c := r.m.Crashes()
 	if c.Count > r.crashes && worthReporting(c) {
-		r.report(Event{Kind: Crashed, Text: r.describeCrash(c)})
+		r.report(Event{Kind: report.Crashed, Text: r.describeCrash(c)})
 	}
 	r.crashes = c.Count
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"tandem/internal/core/ft"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/loader"
@@ -48,10 +48,10 @@ func riscvGuest(t *testing.T, words ...uint32) machine.Config {
 func TestCrashes(t *testing.T) {
 	p := newPair(t, 1, hanging(t))
 	p.protected()
-	p.await("the crash", 10*sim.Second, func() bool { return p.a.saw(replica.Crashed, "its watchdog expired; it is not reset") })
+	p.await("the crash", 10*sim.Second, func() bool { return p.a.saw(report.Crashed, "its watchdog expired; it is not reset") })
 	p.w.Run(6 * sim.Second)
 	p.a.p.Kill()
-	p.await("the failover", 10*sim.Second, func() bool { return p.b.state() == ft.Solo && p.b.saw(replica.Crashed, "it is not reset") })
+	p.await("the failover", 10*sim.Second, func() bool { return p.b.state() == ft.Solo && p.b.saw(report.Crashed, "it is not reset") })
 	if c := p.b.Crashes(); !c.Down || c.Count != 1 {
 		t.Fatalf("after the failover: %+v", c)
 	}
@@ -66,12 +66,12 @@ func TestCrashes(t *testing.T) {
 	if c := p.b.Crashes(); c.Count != 17 {
 		t.Errorf("after an hour: %+v", c)
 	}
-	if p.b.saw(replica.Rebooted, "") {
+	if p.b.saw(report.Rebooted, "") {
 		t.Error("a reset after a crash was reported as a reboot")
 	}
 	var told []string
 	for _, e := range p.b.events {
-		if e.Kind == replica.Crashed || e.Kind == replica.Operated {
+		if e.Kind == report.Crashed || e.Kind == report.Operated {
 			_, rest, _ := strings.Cut(e.Text, "(")
 			times, _, _ := strings.Cut(rest, " ")
 			told = append(told, times)
@@ -91,7 +91,7 @@ func TestRebootsAreReported(t *testing.T) {
 		0x0062a023, // sw t1, 0(t0)
 		0x0000006f, // j .
 	))
-	p.await("the loop", 10*sim.Second, func() bool { return p.a.saw(replica.Rebooted, "") && p.a.saw(replica.RebootLoop, "3 times") })
+	p.await("the loop", 10*sim.Second, func() bool { return p.a.saw(report.Rebooted, "") && p.a.saw(report.RebootLoop, "3 times") })
 }
 
 // An older machine has no watchdog.

@@ -83,7 +83,7 @@ func (r *primary) handleDamage() (due ft.Time) {
 	case len(d.withheld) == 0:
 		if d.unverified && r.ft.State() == ft.Protected && !r.verifier.verifying.Under {
 			d.unverified = false
-			_ = r.Verify(VerifyOptions{Rate: DefaultVerifyRate}) // if it is refused, the schedule or the operator does it
+			_ = r.Verify(VerifyOptions{Rate: checksum.DefaultVerifyRate}) // if it is refused, the schedule or the operator does it
 		}
 	case !r.ft.Followed():
 		withheld := d.withheld

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"tandem/internal/core/ft"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -110,7 +110,7 @@ func TestBackupCannotRead(t *testing.T) {
 		}
 		p.vm.Storage.FailReads = 1
 		p.await("the end of the backup", 20*sim.Second, func() bool { return p.b.p.Gone() })
-		if !p.b.saw(replica.StateChanged, "has failed to read") {
+		if !p.b.saw(report.StateChanged, "has failed to read") {
 			p.t.Error("no reason")
 		}
 		p.vm.Storage.FailReads = 0
@@ -376,7 +376,7 @@ func TestReplicatedRestart(t *testing.T) {
 		})
 		p.b.site.Own.Delay = fast
 		p.goesOn(p.b)
-		if boots := bytes.Count(p.vm.Console.Printed, []byte("boot\n")); boots != 2 || !p.b.saw(replica.Restarted, "") {
+		if boots := bytes.Count(p.vm.Console.Printed, []byte("boot\n")); boots != 2 || !p.b.saw(report.Restarted, "") {
 			p.t.Errorf("%d boots", boots)
 		}
 		c := p.another()

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/overlap"
 	"tandem/internal/machine/event"
@@ -74,7 +75,7 @@ func (r *primary) keepsError(done event.DiskDone) bool {
 		case q.ID == done.ID:
 			found = true
 			r.failures.broken = append(r.failures.broken, brokenRequest{DiskRequest: q, done: done})
-			r.report(Event{Kind: DiskFailed, Text: fmt.Sprintf("the disk in slot %d failed to %s: the VM is paused; fix the disk, then use 'resume' to retry, or 'report' to pass the error to the guest",
+			r.report(Event{Kind: report.DiskFailed, Text: fmt.Sprintf("the disk in slot %d failed to %s: the VM is paused; fix the disk, then use 'resume' to retry, or 'report' to pass the error to the guest",
 				q.Device, (&operation{DiskRequest: q}).what())})
 		case found && r.failures.before(q, first) && r.inHand(q):
 			r.failures.broken = append(r.failures.broken, brokenRequest{DiskRequest: q, old: true})
@@ -99,7 +100,7 @@ func (r *primary) noteError(done event.DiskDone) {
 	t.last, t.text = r.now, fmt.Sprintf("the disk in slot %d failed to %s%s", done.Device, what, r.fault(done.Device))
 	if r.now >= t.due {
 		t.due = r.now + troubleTime
-		r.report(Event{Kind: DiskFailed, Text: t.text + "; the error is passed to the guest"})
+		r.report(Event{Kind: report.DiskFailed, Text: t.text + "; the error is passed to the guest"})
 	}
 }
 
@@ -186,7 +187,7 @@ func (r *Replica) Resume() error {
 			p.again(b)
 		}
 	}
-	p.report(Event{Kind: Operated, Text: "the VM continues: the failed disk requests are retried"})
+	p.report(Event{Kind: report.Operated, Text: "the VM continues: the failed disk requests are retried"})
 	return nil
 }
 
@@ -201,7 +202,7 @@ func (r *Replica) ReportDiskErrors() error {
 			p.finish(b.done)
 		}
 	}
-	p.report(Event{Kind: Operated, Text: "the VM continues: the disk errors are passed to the guest"})
+	p.report(Event{Kind: report.Operated, Text: "the VM continues: the disk errors are passed to the guest"})
 	p.act()
 	return nil
 }

@@ -5,7 +5,7 @@ package replica_test
 import (
 	"testing"
 
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine/machinetest"
 	"tandem/test/sim"
 )
@@ -15,7 +15,7 @@ func TestDiskErrorIsTold(t *testing.T) {
 	eachSeed(t, machinetest.Config(t, 1), func(p *pair) {
 		told := func() (n int) {
 			for _, e := range p.a.events {
-				if e.Kind == replica.DiskFailed {
+				if e.Kind == report.DiskFailed {
 					n++
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
@@ -82,10 +83,10 @@ func (r *primary) awaitsDisks() bool {
 	case w.paused == "" && late >= 0:
 		w.paused = fmt.Sprintf("the VM is paused until the disk in slot %d answers, because the guest's driver would give up on it", w.pending[late].slot)
 		r.pace.held = r.now
-		r.report(Event{Kind: DiskFailed, Text: w.paused + ": check the drives or the store that hold the disk"})
+		r.report(Event{Kind: report.DiskFailed, Text: w.paused + ": check the drives or the store that hold the disk"})
 	case w.paused != "" && len(w.pending) == 0:
 		w.paused, r.pace.held = "", 0
-		r.report(Event{Kind: Operated, Text: "the VM continues: its disks have answered"})
+		r.report(Event{Kind: report.Operated, Text: "the VM continues: its disks have answered"})
 	}
 	return w.paused != ""
 }

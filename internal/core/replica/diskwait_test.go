@@ -5,7 +5,7 @@ package replica_test
 import (
 	"testing"
 
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine/machinetest"
 	"tandem/test/sim"
 )
@@ -23,7 +23,7 @@ func TestPausedForDisk(t *testing.T) {
 		p.await("the pause", 5*sim.Second, func() bool { return p.a.Paused() != "" })
 		m := p.a.Machine()
 		step, time := m.Step(), m.Time()
-		if p.w.Run(5 * sim.Second); m.Step() != step || m.Time() != time || !p.a.saw(replica.DiskFailed, "is paused") {
+		if p.w.Run(5 * sim.Second); m.Step() != step || m.Time() != time || !p.a.saw(report.DiskFailed, "is paused") {
 			p.t.Errorf("the machine went from step %d to %d, and from tick %d to %d, or nobody was told", step, m.Step(), time, m.Time())
 		}
 		p.vm.Storage.Down = false

@@ -71,7 +71,7 @@ type engineKind struct {
 func kindOf(m *machine.Machine) engineKind {
 	if m.Config().Checkpoints {
 		return engineKind{start: (*primary).startCheckpoints, takeOver: (*primary).continueCheckpoint, pausesForSnapshot: true, savesLate: true,
-			archiveBuffer: 512 << 20, unrecordable: NeedsReplay}
+			archiveBuffer: 512 << 20, unrecordable: replay.NotOnKVM}
 	}
 	return engineKind{start: (*primary).startReplaying, takeOver: (*primary).leaveLog, runsAhead: true, archiveBuffer: 64 << 20}
 }
@@ -112,6 +112,3 @@ func replayed(m *machine.Machine) replay.Machine {
 	}
 	return m
 }
-
-// NeedsReplay is why a VM with checkpoints can't be recorded.
-const NeedsReplay = "a VM on KVM does not execute deterministically, so it can't be recorded or replayed: run it with --engine jit"

@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replay"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/overlap"
 	"tandem/internal/machine/event"
@@ -61,7 +62,7 @@ func (r *backup) pollFollowed() {
 	r.follower.opening = nil
 	if err != nil {
 		r.follower.err = err
-		r.report(Event{Kind: Trouble, Text: "this backup can't open a disk itself; data read from shared disks is sent through the log instead: " + err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: "this backup can't open a disk itself; data read from shared disks is sent through the log instead: " + err.Error()})
 	}
 	r.devices = devices
 	early := r.resynced.early
@@ -104,7 +105,7 @@ func (r *backup) tellLoaded() {
 	}
 	seq, step := r.rep.Executed()
 	if err := r.ft.Loaded(r.now, seq, step, r.follower.reads); err != nil {
-		r.report(Event{Kind: Trouble, Text: err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: err.Error()})
 	}
 }
 
@@ -195,7 +196,7 @@ func (r *backup) followed(done event.DiskDone) {
 			if disk := r.tracked[o.Device].disk; disk != nil && o.Op == event.DiskRead {
 				disk.Suspect(o.Offset, o.Length)
 			}
-			r.report(Event{Kind: Trouble, Text: fmt.Sprintf("the disk in slot %d failed to %s on this host: trying again", o.Device, o.what())})
+			r.report(Event{Kind: report.Trouble, Text: fmt.Sprintf("the disk in slot %d failed to %s on this host: trying again", o.Device, o.what())})
 		}
 		if s := r.ft.State(); (s == ft.Receiving || s == ft.Replaying) && r.now >= o.failed+diskPatience {
 			r.fail(fmt.Errorf("the disk in slot %d has failed to %s for %d s; the primary continues", o.Device, o.what(), diskPatience/ft.Second))

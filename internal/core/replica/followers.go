@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
@@ -59,7 +60,7 @@ func (r *primary) connected(l *line, who ft.Peer) {
 	}
 	switch err := r.ft.Admits(who); {
 	case err != nil && !errors.Is(err, ft.ErrState):
-		r.report(Event{Kind: Trouble, Text: "a follower is refused: " + err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: "a follower is refused: " + err.Error()})
 		r.turnAway(l, &ft.Bye{Why: ft.Refused, Text: err.Error()})
 	case err != nil || r.mover.moving.needsSolo() || r.starting.needsSolo() || r.snapshotFirst(who):
 		r.turnAway(l, nil) // it dials again
@@ -89,7 +90,7 @@ func (r *primary) followerChanged(c ft.FollowerChanged) {
 	r.several = r.several || r.ft.Backups() > 1 || c.To == ft.Rejoining
 	if r.several || who.Passive {
 		now := r.ft.Status()
-		r.report(Event{Kind: FollowerChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: now.Epoch, Text: who.Name + ": " + c.Why,
+		r.report(Event{Kind: report.FollowerChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: now.Epoch, Text: who.Name + ": " + c.Why,
 			Pause: r.pause.followBackup(c, now.State, r.now)})
 	}
 	if !who.Passive {
@@ -146,8 +147,8 @@ func (r *primary) inherit(last event.Seq) {
 	}
 	r.ft.ClaimToDismiss(r.anyTracked() || r.ft.Backups() > 1 && r.anyOwn())
 	r.pairer.copyLeft(r.pairing.handedOver)
-	if r.mover.moving.Phase == BothDisks {
-		r.mover.moving.Phase, r.mover.moving.entry = Noting, r.gate.inherited
+	if r.mover.moving.Phase == report.BothDisks {
+		r.mover.moving.Phase, r.mover.moving.entry = report.Noting, r.gate.inherited
 	}
 }
 

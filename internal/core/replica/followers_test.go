@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/machinetest"
@@ -70,7 +71,7 @@ func TestTwoLosses(t *testing.T) {
 			p.a.p.Kill()
 			p.await("protection", sim.Second, func() bool { return p.b.protectedBy() == 1 })
 			p.progress(3)
-			if p.b.Stats().Clones != 0 || p.b.saw(replica.CloneBegan, "") {
+			if p.b.Stats().Clones != 0 || p.b.saw(report.CloneBegan, "") {
 				p.t.Error("the new primary made a clone")
 			}
 			p.b.p.PullPlug()

@@ -112,7 +112,7 @@ func (r *receiver) fit(slot event.DeviceID, frames []event.Frame) []event.Frame 
 	o := r.m.Offloads(slot)
 	out := make([]event.Frame, 0, len(frames))
 	for _, f := range frames {
-		if len(f.Data) == 0 || !loggable(f) || len(out) >= maxFitted {
+		if len(f.Data) == 0 || !replay.Loggable(f) || len(out) >= maxFitted {
 			continue
 		}
 		big := f.Offload.GSOType&^0x80 != 0
@@ -127,13 +127,4 @@ func (r *receiver) fit(slot event.DeviceID, frames []event.Frame) []event.Frame 
 		vswitch.Segment(f, func(b []byte) { out = append(out, event.Frame{Data: b}) })
 	}
 	return out
-}
-
-// loggable reports whether an entry can carry a frame.
-func loggable(f event.Frame) bool {
-	switch f.Offload.GSOType {
-	case 0, 1, 4, 0x81, 0x84:
-		return f.Offload.Flags <= 3 && len(f.Data) <= replay.MaxFrame
-	}
-	return false
 }

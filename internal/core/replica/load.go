@@ -9,6 +9,7 @@ import (
 	"tandem/internal/core/ft"
 	"tandem/internal/core/migrate"
 	"tandem/internal/core/replay"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
@@ -44,7 +45,7 @@ func (r *backup) message(_ *line, m ft.Message) error {
 		}
 	}
 	if bye, ok := m.(ft.Bye); ok && bye.Why == ft.Occupied && r.ft != nil && r.m == nil && r.target == nil {
-		r.report(Event{Kind: Trouble, Text: bye.Text})
+		r.report(Event{Kind: report.Trouble, Text: bye.Text})
 		r.w.Channel.Hangup()
 		r.ft, r.side, r.redial = nil, nil, r.now+redialEvery
 	}

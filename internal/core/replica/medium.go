@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -288,7 +289,7 @@ func (r *Replica) reportMedium(m event.Medium) {
 	case m.Capacity != 0:
 		text = fmt.Sprintf("the disk in slot %d is %s, %d bytes", m.Device, m.Source, m.Capacity)
 	}
-	r.report(Event{Kind: Operated, Text: text})
+	r.report(Event{Kind: report.Operated, Text: text})
 }
 
 // noteMedia tells a backup's site what operators have put into drives of the VM, and
@@ -322,6 +323,6 @@ func (r *Replica) pollNoting() {
 			r.fail(err)
 			return
 		}
-		r.report(Event{Kind: Trouble, Text: err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: err.Error()})
 	}
 }

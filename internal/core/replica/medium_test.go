@@ -9,6 +9,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/machinetest"
@@ -121,7 +122,7 @@ func TestMediumOutOfReach(t *testing.T) {
 	p.b.site.NoStore = true
 	p.insert(p.a)
 	p.goesOn(p.a)
-	if !p.b.saw(replica.Trouble, "can't be reached from this host") || p.a.inDrive() != spareSize {
+	if !p.b.saw(report.Trouble, "can't be reached from this host") || p.a.inDrive() != spareSize {
 		t.Errorf("%d bytes in the drive, %v", p.a.inDrive(), p.b.Err())
 	}
 }

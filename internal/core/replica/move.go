@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/mirror"
 	"tandem/internal/machine"
@@ -16,13 +17,13 @@ import (
 // A shared disk moves to another place while the VM runs, protected or not (design §6):
 //
 //	           primary                                           backup
-//	Opening    the new disk is opened in the primary's epoch
-//	Copying    the old disk is copied there, and what is         goes on with the old disk
+//	report.Opening    the new disk is opened in the primary's epoch
+//	report.Copying    the old disk is copied there, and what is         goes on with the old disk
 //	           written meanwhile (package mirror)
-//	Noting     Medium with source and mirror is logged ──►       goes on with both
+//	report.Noting     Medium with source and mirror is logged ──►       goes on with both
 //	Both       acknowledged: the operator changes what
 //	           the VM is started with
-//	Settling   Medium with the source alone is logged  ──►       goes on with the new disk
+//	report.Settling   Medium with the source alone is logged  ──►       goes on with the new disk
 //	           acknowledged: only the new disk is written to
 //
 // At each moment whoever goes on, or starts the VM by what its operator has noted, finds
@@ -33,22 +34,9 @@ import (
 // A move converts a disk if one of the two places is a replicated disk. The backup is then dismissed
 // before Noting, and no other is let in until the move has ended (see medium.go).
 
-// MovePhase is how far a move is.
-type MovePhase string
-
-const (
-	NotMoving MovePhase = ""
-	Opening   MovePhase = "opening"
-	Copying   MovePhase = "copying"
-	Noting    MovePhase = "noting"
-	BothDisks MovePhase = "both" // until SettleDisk
-	Settling  MovePhase = "settling"
-	Ending    MovePhase = "ending" // the old or the new disk answers what it was asked last
-)
-
 // Move is a disk that moves, or the last one that did.
 type Move struct {
-	Phase  MovePhase
+	Phase  report.MovePhase
 	Slot   event.DeviceID
 	Source string // where to
 	Copied uint64 // in bytes, of Size
@@ -78,11 +66,11 @@ type moving struct {
 
 // needsSolo reports whether the move is at a stage that no backup could follow.
 func (m *moving) needsSolo() bool {
-	return m.converts && m.Phase != Opening && (m.Phase != Copying || m.disk.Copied())
+	return m.converts && m.Phase != report.Opening && (m.Phase != report.Copying || m.disk.Copied())
 }
 
 // is reports whether the disk in a slot is moving.
-func (m *moving) is(slot event.DeviceID) bool { return m.Phase != NotMoving && m.Slot == slot }
+func (m *moving) is(slot event.DeviceID) bool { return m.Phase != report.NotMoving && m.Slot == slot }
 
 // Move returns how the newest move goes.
 func (r *Replica) Move() Move {
@@ -109,7 +97,7 @@ func (r *Replica) MoveDisk(slot event.DeviceID, source string) error {
 		return notAddress(source)
 	case p.mover.moving.is(slot) && p.mover.moving.Source == source: // asked again
 		return nil
-	case p.mover.moving.Phase != NotMoving:
+	case p.mover.moving.Phase != report.NotMoving:
 		return refused("the disk in slot %d is being moved to %s: try again when the move has finished", p.mover.moving.Slot, p.mover.moving.Source)
 	case d.Disk.Own() && (p.tracked[slot].disk == nil || world.IsReplicated(source)):
 		return refused("the disk in slot %d is replicated: to move one of its copies, create a new backup on another host", slot)
@@ -126,7 +114,7 @@ func (r *Replica) MoveDisk(slot event.DeviceID, source string) error {
 	case p.failures.stopped:
 		return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
 	}
-	p.mover.moving = moving{Move: Move{Phase: Opening, Slot: slot, Source: source, Size: d.Capacity},
+	p.mover.moving = moving{Move: Move{Phase: report.Opening, Slot: slot, Source: source, Size: d.Capacity},
 		converts: d.Disk.Own() || world.IsReplicated(source), opening: p.w.Site.Insert(source, p.ft.Status().Epoch)}
 	return nil
 }
@@ -139,9 +127,9 @@ func (r *Replica) SettleDisk(slot event.DeviceID) error {
 		return err
 	}
 	switch {
-	case p.mover.moving.is(slot) && (p.mover.moving.Phase == Settling || p.mover.moving.Phase == Ending && p.mover.moving.disk.Err() == nil):
+	case p.mover.moving.is(slot) && (p.mover.moving.Phase == report.Settling || p.mover.moving.Phase == report.Ending && p.mover.moving.disk.Err() == nil):
 		return nil
-	case !p.mover.moving.is(slot) || p.mover.moving.Phase != BothDisks:
+	case !p.mover.moving.is(slot) || p.mover.moving.Phase != report.BothDisks:
 		return refused("the disk in slot %d has not been copied to a new location", slot)
 	case p.ft.Cloning():
 		return refused("a new backup is being created: try again when it is ready")
@@ -149,7 +137,7 @@ func (r *Replica) SettleDisk(slot event.DeviceID) error {
 		return refused("the backup still reads the disk in slot %d from its old location: remove the backup first", slot)
 	}
 	p.mover.recordMove("")
-	p.mover.moving.Phase = Settling
+	p.mover.moving.Phase = report.Settling
 	return nil
 }
 
@@ -160,11 +148,11 @@ func (r *Replica) CancelMove() error {
 		return err
 	}
 	switch p.mover.moving.Phase {
-	case Opening:
+	case report.Opening:
 		p.mover.moving.Err = errCancelled // when it answers
-	case Copying:
+	case report.Copying:
 		p.mover.moving.disk.GiveUp(errCancelled)
-	case NotMoving:
+	case report.NotMoving:
 		return refused("no disk is being moved")
 	default:
 		return refused("the disk in slot %d has already been copied: finish the move with 'settle', then move it back", p.mover.moving.Slot)
@@ -180,12 +168,12 @@ func (r *mover) pollMoving() {
 		return
 	}
 	switch m := &r.moving; m.Phase {
-	case Opening:
+	case report.Opening:
 		r.openMoving()
-	case Copying:
+	case report.Copying:
 		switch {
 		case m.disk.Err() != nil:
-			m.Phase = Ending
+			m.Phase = report.Ending
 		case m.needsSolo() && !r.dismissAll("a disk is being converted, and a new backup will get it in its new form"):
 		case m.disk.Copied() && !r.ft.Cloning() && r.ft.State() != ft.Claiming:
 			if m.converts {
@@ -193,18 +181,18 @@ func (r *mover) pollMoving() {
 			}
 			r.recordMove(r.site.Medium(m.Slot))
 			m.disk.Begin()
-			m.Phase = Noting
+			m.Phase = report.Noting
 		}
-	case Noting:
+	case report.Noting:
 		if r.ft.Logged() >= m.entry {
-			m.Phase = BothDisks
+			m.Phase = report.BothDisks
 		}
-	case Settling:
+	case report.Settling:
 		if r.ft.Logged() >= m.entry {
 			m.disk.End()
-			m.Phase = Ending
+			m.Phase = report.Ending
 		}
-	case Ending:
+	case report.Ending:
 		if left, other, ok := m.disk.Only(); ok {
 			err := m.disk.Err()
 			r.disks[m.Slot] = left
@@ -236,9 +224,9 @@ func (r *mover) openMoving() {
 		r.endMove(err)
 		return
 	}
-	m.opening, m.Phase = nil, Copying
+	m.opening, m.Phase = nil, report.Copying
 	r.disks[m.Slot] = m.disk
-	r.report(Event{Kind: Operated, Text: fmt.Sprintf("the disk in slot %d is being copied to %s", m.Slot, m.Source)})
+	r.report(Event{Kind: report.Operated, Text: fmt.Sprintf("the disk in slot %d is being copied to %s", m.Slot, m.Source)})
 }
 
 // recordMove logs where the disk is.
@@ -255,7 +243,7 @@ func (r *mover) endMove(err error) {
 	if err != nil {
 		text = fmt.Sprintf("the disk in slot %d was not moved: %v", r.moving.Slot, err)
 	}
-	r.report(Event{Kind: Operated, Text: text})
+	r.report(Event{Kind: report.Operated, Text: text})
 	r.moving = moving{Move: Move{Slot: r.moving.Slot, Source: r.moving.Source, Err: err}}
 }
 
@@ -263,7 +251,7 @@ func (r *mover) endMove(err error) {
 func (r *mover) resumeMoving() {
 	for i, d := range r.m.Config().Devices {
 		if disk, ok := r.disks[i].(*mirror.Disk); ok {
-			r.moving = moving{Move: Move{Phase: BothDisks, Slot: event.DeviceID(i), Source: d.Medium, Size: d.Capacity}, disk: disk}
+			r.moving = moving{Move: Move{Phase: report.BothDisks, Slot: event.DeviceID(i), Source: d.Medium, Size: d.Capacity}, disk: disk}
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/machinetest"
@@ -24,7 +25,7 @@ func (p *pair) moves(c *copyOf) {
 	p.ask(c, func() error { return c.MoveDisk(machinetest.DiskSlot, newDisk) })
 }
 
-func (p *pair) awaitPhase(c *copyOf, phase replica.MovePhase) {
+func (p *pair) awaitPhase(c *copyOf, phase report.MovePhase) {
 	p.t.Helper()
 	p.await(fmt.Sprintf("the phase %q", phase), 20*sim.Second, func() bool { return c.Move().Phase == phase })
 }
@@ -33,7 +34,7 @@ func (p *pair) awaitPhase(c *copyOf, phase replica.MovePhase) {
 func (p *pair) settle(c *copyOf) {
 	p.t.Helper()
 	p.ask(c, func() error { return c.SettleDisk(machinetest.DiskSlot) })
-	p.awaitPhase(c, replica.NotMoving)
+	p.awaitPhase(c, report.NotMoving)
 	if err := c.Move().Err; err != nil {
 		p.t.Error(err)
 	}
@@ -45,7 +46,7 @@ func TestMoveDisk(t *testing.T) {
 		spare := p.vm.Spare(newDisk, machinetest.DiskSize+4096, machinetest.DiskSlot)
 		p.protected()
 		p.moves(p.a)
-		p.awaitPhase(p.a, replica.BothDisks)
+		p.awaitPhase(p.a, report.BothDisks)
 		p.progress(10)
 		p.check()
 		p.settle(p.a)
@@ -72,34 +73,34 @@ func TestMoveDisk(t *testing.T) {
 // all that was acknowledged: and so would one that is started with the disk that its
 // operator has noted.
 func TestMoveDiskKilled(t *testing.T) {
-	for _, phase := range []replica.MovePhase{replica.Opening, replica.Copying, replica.Noting, replica.BothDisks, replica.Settling, replica.Ending} {
+	for _, phase := range []report.MovePhase{report.Opening, report.Copying, report.Noting, report.BothDisks, report.Settling, report.Ending} {
 		t.Run(string(phase), func(t *testing.T) {
 			eachSeed(t, machinetest.Config(t, 1), func(p *pair) {
 				spare := p.vm.Spare(newDisk, machinetest.DiskSize, machinetest.DiskSlot)
 				p.protected()
 				p.moves(p.a)
-				if phase == replica.Settling || phase == replica.Ending {
-					p.awaitPhase(p.a, replica.BothDisks)
+				if phase == report.Settling || phase == report.Ending {
+					p.awaitPhase(p.a, report.BothDisks)
 					p.ask(p.a, func() error { return p.a.SettleDisk(machinetest.DiskSlot) })
 				} else {
 					p.awaitPhase(p.a, phase)
 				}
 				p.w.Run(world.Time(p.w.Chance().IntN(3)) * ms)
 				noted := p.vm.Storage
-				if phase == replica.Settling || phase == replica.Ending {
+				if phase == report.Settling || phase == report.Ending {
 					noted = spare
 				}
 				p.a.p.Kill()
 				p.goesOn(p.b)
 				p.progress(10)
 				switch m := p.b.Move(); m.Phase {
-				case replica.BothDisks:
-					if phase == replica.Opening {
+				case report.BothDisks:
+					if phase == report.Opening {
 						p.t.Error("moved at once")
 					}
 					noted = spare
 					p.settle(p.b)
-				case replica.NotMoving:
+				case report.NotMoving:
 					if p.vm.Disk() != noted {
 						p.t.Errorf("in phase %q another disk counts than the operator has noted", phase)
 					}
@@ -121,19 +122,19 @@ func TestMoveDiskFails(t *testing.T) {
 		p.protected()
 		spare.Fail = 1
 		p.moves(p.a)
-		p.await("an end", 20*sim.Second, func() bool { return p.a.Move().Err != nil && p.a.Move().Phase == replica.NotMoving })
+		p.await("an end", 20*sim.Second, func() bool { return p.a.Move().Err != nil && p.a.Move().Phase == report.NotMoving })
 		spare.Fail = 0
 		p.progress(10)
 		if strings.Contains(string(p.vm.Console.Printed), "disk error") {
 			p.t.Error("the guest knows")
 		}
 		p.moves(p.a)
-		p.awaitPhase(p.a, replica.Copying)
+		p.awaitPhase(p.a, report.Copying)
 		p.ask(p.a, p.a.CancelMove)
-		p.awaitPhase(p.a, replica.NotMoving)
+		p.awaitPhase(p.a, report.NotMoving)
 		p.progress(10)
 		p.moves(p.a)
-		p.awaitPhase(p.a, replica.BothDisks)
+		p.awaitPhase(p.a, report.BothDisks)
 		p.settle(p.a)
 		p.check()
 	})
@@ -145,14 +146,14 @@ func TestMoveDiskNewBackup(t *testing.T) {
 		p.vm.Spare(newDisk, machinetest.DiskSize, machinetest.DiskSlot)
 		p.protected()
 		p.moves(p.a)
-		p.awaitPhase(p.a, replica.BothDisks)
+		p.awaitPhase(p.a, report.BothDisks)
 		p.b.p.Kill()
 		p.goesOn(p.a)
 		c := p.another()
 		p.await("protected", 10*sim.Second, func() bool { return p.a.state() == ft.Protected })
 		p.a.p.Kill()
 		p.goesOn(c)
-		p.awaitPhase(c, replica.BothDisks)
+		p.awaitPhase(c, report.BothDisks)
 		p.settle(c)
 		p.progress(10)
 		p.check()
@@ -182,7 +183,7 @@ func TestMoveDiskRefused(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	p.await("an end", 20*sim.Second, func() bool { return p.a.Move().Phase == replica.NotMoving })
+	p.await("an end", 20*sim.Second, func() bool { return p.a.Move().Phase == report.NotMoving })
 	if err := p.a.Move().Err; err == nil {
 		t.Error("moved to a smaller disk")
 	}
@@ -200,7 +201,7 @@ func TestMoveAttachedDisk(t *testing.T) {
 		p.protected()
 		p.insert(p.a)
 		p.ask(p.a, func() error { return p.a.MoveDisk(driveSlot, newDisk) })
-		p.awaitPhase(p.a, replica.BothDisks)
+		p.awaitPhase(p.a, report.BothDisks)
 		if d := p.a.Machine().Config().Devices[driveSlot]; d.Medium != newDisk || d.Mirror != spareName {
 			p.t.Errorf("the drive has %q, mirrored to %q", d.Medium, d.Mirror)
 		}

@@ -5,6 +5,8 @@ package replica
 import (
 	"fmt"
 	"slices"
+
+	"tandem/internal/core/replica/report"
 )
 
 // probedMSRs are those that Linux looks for at every boot, and does without.
@@ -24,7 +26,7 @@ func (r *primary) reportMSRs() {
 			effect = "the access is ignored"
 		}
 		if !slices.Contains(probedMSRs, msr) {
-			r.report(Event{Kind: UnknownMSR, Text: fmt.Sprintf("the guest has accessed MSR %#x, which its vCPUs lack: %s", msr, effect)})
+			r.report(Event{Kind: report.UnknownMSR, Text: fmt.Sprintf("the guest has accessed MSR %#x, which its vCPUs lack: %s", msr, effect)})
 		}
 	}
 	r.msrs = len(list)

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"tandem/internal/core/ft"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
@@ -137,7 +137,7 @@ func TestKept(t *testing.T) {
 		p.w.Run(100 * ms)
 		var last event.Seq
 		for _, e := range p.b.events {
-			if e.Kind == replica.WentLive {
+			if e.Kind == report.WentLive {
 				last = e.Seq
 			}
 		}

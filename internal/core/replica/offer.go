@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/changes"
 	"tandem/internal/machine/event"
@@ -85,7 +86,7 @@ func (r *resyncer) agree(c *resync) {
 		if a.paired {
 			what = "the changed regions"
 		}
-		r.report(Event{Kind: ResyncBegan, Text: fmt.Sprintf("disk %d is being resynchronized: %d MiB of %d are compared (%s)",
+		r.report(Event{Kind: report.ResyncBegan, Text: fmt.Sprintf("disk %d is being resynchronized: %d MiB of %d are compared (%s)",
 			c.slot, uint64(scope.Count())*diskBlock>>20, c.size>>20, what)})
 	}
 }

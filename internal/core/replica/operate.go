@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine/event"
 )
 
@@ -163,7 +164,7 @@ func (r *Replica) SwitchTo(name string) error {
 		return refused("that backup can't take over (%v): wait until its state is Protected", whom[0].State())
 	}
 	p.op = Operation{Name: SwitchOperation, Under: true, deadline: p.now + switchTime, whom: whom[i : i+1]}
-	p.report(Event{Kind: Operated, Text: "handing over to the backup: the guest is paused until its disk I/O has finished"})
+	p.report(Event{Kind: report.Operated, Text: "handing over to the backup: the guest is paused until its disk I/O has finished"})
 	return nil
 }
 
@@ -263,23 +264,23 @@ func (r *Replica) heed(c event.Control) {
 	switch c.Op {
 	case event.CPUShare:
 		r.limit = int(min(max(c.Arg, LeastCPUShare), ft.FullShare))
-		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the machine may use %d thousandths of a CPU", r.limit)})
+		r.report(Event{Kind: report.Operated, Text: fmt.Sprintf("the machine may use %d thousandths of a CPU", r.limit)})
 	case event.Reset:
 		if c.Arg == 0 { // the event of a crash has announced that reset
-			r.report(Event{Kind: Operated, Text: "the reset button was pressed"})
+			r.report(Event{Kind: report.Operated, Text: "the reset button was pressed"})
 		}
 	case event.PowerOff:
-		r.report(Event{Kind: Operated, Text: "the VM was forced off"})
+		r.report(Event{Kind: report.Operated, Text: "the VM was forced off"})
 	case event.Resize:
 		slot, size := event.Resized(c.Arg)
-		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the disk in slot %d has %d bytes now", slot, size)})
+		r.report(Event{Kind: report.Operated, Text: fmt.Sprintf("the disk in slot %d has %d bytes now", slot, size)})
 	case event.Cable:
-		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the link of the network card in slot %d was set %s", c.Arg>>1, [...]string{"down", "up"}[c.Arg&1])})
+		r.report(Event{Kind: report.Operated, Text: fmt.Sprintf("the link of the network card in slot %d was set %s", c.Arg>>1, [...]string{"down", "up"}[c.Arg&1])})
 	case event.Balloon:
-		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the guest is asked to give up %d bytes of its memory", c.Arg)})
+		r.report(Event{Kind: report.Operated, Text: fmt.Sprintf("the guest is asked to give up %d bytes of its memory", c.Arg)})
 	case event.PowerButton:
 		if r.button.pressed(r.now, r.m.ButtonDriver()) {
-			r.report(Event{Kind: Operated, Text: "the power button was pressed"})
+			r.report(Event{Kind: report.Operated, Text: "the power button was pressed"})
 		}
 	}
 }
@@ -334,5 +335,5 @@ func (r *leader) endOperation(err error) {
 	if err != nil {
 		text = fmt.Sprintf("%s: aborted: %v", r.op.Name, err)
 	}
-	r.report(Event{Kind: Operated, Text: text})
+	r.report(Event{Kind: report.Operated, Text: text})
 }

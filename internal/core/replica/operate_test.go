@@ -9,6 +9,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/machinetest"
@@ -161,7 +162,7 @@ func TestSwitchGivenUp(t *testing.T) {
 			p.t.Errorf("a reset in the middle of a switch: %v", err)
 		}
 		p.await("an end", 2*sim.Second, func() bool { return !p.a.Operation().Under })
-		if p.a.Operation().Err == nil || p.a.state() != ft.Protected || !p.a.saw(replica.Operated, "disk requests outstanding") {
+		if p.a.Operation().Err == nil || p.a.state() != ft.Protected || !p.a.saw(report.Operated, "disk requests outstanding") {
 			p.t.Errorf("given up: %v\n%s", p.a.Operation().Err, p.describe())
 		}
 		p.vm.Storage.Delay = [2]world.Time{ms / 10, ms}
@@ -205,7 +206,7 @@ func TestDetachFaults(t *testing.T) {
 		heard := p.b.p.Gone()
 		p.spoil()
 		p.w.Run(2 * sim.Second)
-		if p.a.p.Gone() && p.b.state() == ft.Halted && !p.b.saw(replica.StateChanged, "lost the claim") {
+		if p.a.p.Gone() && p.b.state() == ft.Halted && !p.b.saw(report.StateChanged, "lost the claim") {
 			return // dismissed, and then the VM's only copy died
 		}
 		if heard && p.b.state() != ft.Halted {
@@ -242,7 +243,7 @@ func TestShutdown(t *testing.T) {
 		p.ask(p.a, p.a.Shutdown)
 		crash := p.w.Chance().OneIn(2)
 		if crash {
-			p.await("the entry at the backup", sim.Second, func() bool { return p.b.saw(replica.Operated, "button") || p.a.p.Gone() })
+			p.await("the entry at the backup", sim.Second, func() bool { return p.b.saw(report.Operated, "button") || p.a.p.Gone() })
 			p.a.p.Kill()
 		}
 		p.await("the end", 5*sim.Second, func() bool { return p.a.p.Gone() && p.b.p.Gone() })

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine/event"
 )
 
@@ -45,7 +46,7 @@ func (r *primary) emitted(o event.Output, mark event.Seq) {
 func (r *primary) hold(o event.Output, mark event.Seq) {
 	_, exit := o.Body.(event.Exit)
 	if err := r.ft.Hold(r.now, ft.Output{ID: o.ID, Mark: mark, Size: outputSize(o.Body), Exit: exit}); err != nil {
-		r.report(Event{Kind: Trouble, Text: err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: err.Error()})
 	}
 }
 
@@ -80,7 +81,7 @@ func (r *primary) emit(o event.Output) {
 		}
 	case event.Exit:
 		r.exit = &body
-		r.report(Event{Kind: GuestExit, Text: fmt.Sprintf("exit code %d", body.Code)})
+		r.report(Event{Kind: report.GuestExit, Text: fmt.Sprintf("exit code %d", body.Code)})
 	}
 }
 

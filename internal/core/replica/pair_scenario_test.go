@@ -13,6 +13,7 @@ import (
 	"tandem/internal/core/migrate"
 	"tandem/internal/core/replay"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
@@ -106,7 +107,7 @@ func TestStoppedPrimary(t *testing.T) {
 // backup; the backup dials again.
 func TestSilentFromTheStart(t *testing.T) {
 	eachSeed(t, machinetest.Config(t, 1), func(p *pair) {
-		p.await("a connection", sim.Second, func() bool { return p.a.saw(replica.CloneBegan, "") })
+		p.await("a connection", sim.Second, func() bool { return p.a.saw(report.CloneBegan, "") })
 		p.b.p.PullPlug()
 		p.await("the end of the attempt", 20*sim.Second, func() bool { return p.a.state() == ft.Solo })
 		p.another()
@@ -206,13 +207,13 @@ func TestStoppedBackup(t *testing.T) {
 func TestPreCopy(t *testing.T) {
 	eachSeed(t, machinetest.Config(t, 2), func(p *pair) {
 		lines := func() int { return bytes.Count(p.vm.Console.Printed, []byte("\n")) }
-		p.await("a clone", 5*sim.Second, func() bool { return p.a.saw(replica.CloneBegan, "") })
+		p.await("a clone", 5*sim.Second, func() bool { return p.a.saw(report.CloneBegan, "") })
 		began, at := lines(), p.w.Now()
-		p.await("the end of the rounds", 60*sim.Second, func() bool { return p.a.saw(replica.CloneFrozen, "") })
+		p.await("the end of the rounds", 60*sim.Second, func() bool { return p.a.saw(report.CloneFrozen, "") })
 		if took := p.w.Now() - at; took < 20*ms || lines() < began+int(took/(10*ms)) {
 			p.t.Errorf("the guest printed %d lines in %d ms of pre-copy", lines()-began, took/ms)
 		}
-		if !p.a.saw(replica.CloneRound, "round 1") {
+		if !p.a.saw(report.CloneRound, "round 1") {
 			p.t.Errorf("no rounds\n%s", p.describe())
 		}
 		p.await("a protected VM", 60*sim.Second, func() bool { return p.a.state() == ft.Protected })
@@ -263,7 +264,7 @@ func TestNewBackupFarBehind(t *testing.T) {
 		behind = max(behind, p.a.Status().Lag)
 		return p.a.state() == ft.Protected
 	})
-	if behind < replica.DefaultHangTimeout {
+	if behind < ft.DefaultHangTimeout {
 		t.Errorf("the backup was only %d ms behind", behind/ms)
 	}
 }
@@ -275,10 +276,10 @@ func TestCutChannel(t *testing.T) {
 		name string
 		when func(p *pair) bool
 	}{
-		{"while the clone is sent", func(p *pair) bool { return p.a.saw(replica.CloneBegan, "") }},
-		{"in a later round", func(p *pair) bool { return p.a.saw(replica.CloneRound, "") }},
-		{"when the rounds have ended", func(p *pair) bool { return p.a.saw(replica.CloneFrozen, "") }},
-		{"when the clone is sent", func(p *pair) bool { return p.a.saw(replica.CloneSent, "") }},
+		{"while the clone is sent", func(p *pair) bool { return p.a.saw(report.CloneBegan, "") }},
+		{"in a later round", func(p *pair) bool { return p.a.saw(report.CloneRound, "") }},
+		{"when the rounds have ended", func(p *pair) bool { return p.a.saw(report.CloneFrozen, "") }},
+		{"when the clone is sent", func(p *pair) bool { return p.a.saw(report.CloneSent, "") }},
 		{"when the backup may claim", func(p *pair) bool { return p.b.state() == ft.Replaying }},
 		{"when protected", func(p *pair) bool { return p.a.state() == ft.Protected }},
 	}
@@ -369,7 +370,7 @@ func TestPowerOff(t *testing.T) {
 		}
 		p.await("the end", 5e9, func() bool { return p.a.p.Gone() && p.b.p.Gone() })
 		for _, c := range p.copies {
-			if c.Err() != replica.ErrEnded || c.saw(replica.WentLive, "") {
+			if c.Err() != replica.ErrEnded || c.saw(report.WentLive, "") {
 				p.t.Errorf("%s ended with %v", c.p.Name, c.Err())
 			}
 		}
@@ -463,7 +464,7 @@ func TestFlip(t *testing.T) {
 		}
 		from := p.b.Status().Backup.Executed
 		p.await("the end of the backup", 5e9, func() bool { return p.b.p.Gone() })
-		if p.b.state() != ft.Halted || !p.b.saw(replica.Diverged, "diverged at entry") || !p.b.saw(replica.Diverged, place) {
+		if p.b.state() != ft.Halted || !p.b.saw(report.Diverged, "diverged at entry") || !p.b.saw(report.Diverged, place) {
 			p.t.Errorf("the backup ended so:\n%s", p.describe())
 		}
 		hashes := 0
@@ -476,7 +477,7 @@ func TestFlip(t *testing.T) {
 			p.t.Errorf("found after %d hashes, %d cover it", hashes, entries)
 		}
 		p.goesOn(p.a)
-		if !p.a.saw(replica.StateChanged, "diverged") {
+		if !p.a.saw(report.StateChanged, "diverged") {
 			p.t.Errorf("the primary was not told why\n%s", p.describe())
 		}
 	})
@@ -494,7 +495,7 @@ func TestOtherArbiter(t *testing.T) {
 			}
 		}
 		p.goesOn(p.a)
-		if !p.a.saw(replica.StateChanged, "arbiter differs") {
+		if !p.a.saw(report.StateChanged, "arbiter differs") {
 			p.t.Errorf("the primary was not told\n%s", p.describe())
 		}
 		p.check()
@@ -512,7 +513,7 @@ func (p *pair) divergeWhileDraining(spoil func()) {
 	spoil()
 	p.b.p.Resume()
 	p.await("an end of draining", 10*sim.Second, func() bool { return p.b.state() == ft.Solo || p.b.p.Gone() })
-	if !p.b.saw(replica.StateChanged, "diverged from the") {
+	if !p.b.saw(report.StateChanged, "diverged from the") {
 		p.t.Fatalf("no divergence was found while draining\n%s", p.describe())
 	}
 }
@@ -527,7 +528,7 @@ func TestDivergedRestart(t *testing.T) {
 				p.t.Fatal(err)
 			}
 		})
-		if !p.b.saw(replica.Restarted, "boots from its disk") || !p.b.saw(replica.Diverged, "diverged at entry") {
+		if !p.b.saw(report.Restarted, "boots from its disk") || !p.b.saw(report.Diverged, "diverged at entry") {
 			p.t.Fatalf("no report of a restart\n%s", p.describe())
 		}
 		if p.b.Status().Epoch != 2 || p.b.Machine().Config().Devices[machinetest.NetSlot].MAC != machinetest.MAC {
@@ -554,7 +555,7 @@ func TestDivergedContinue(t *testing.T) {
 				p.b.ram[i] ^= 4 // where the guest never looks
 			}
 		})
-		if !p.b.saw(replica.Trouble, "continues anyway") || p.b.saw(replica.Restarted, "") {
+		if !p.b.saw(report.Trouble, "continues anyway") || p.b.saw(report.Restarted, "") {
 			p.t.Fatalf("no report of going on\n%s", p.describe())
 		}
 		p.goesOn(p.b)

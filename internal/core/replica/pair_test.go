@@ -15,6 +15,7 @@ import (
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -275,7 +276,7 @@ func (p *pair) owner() string {
 }
 
 // saw reports whether the copy reported an event with these words.
-func (c *copyOf) saw(kind replica.EventKind, words string) bool {
+func (c *copyOf) saw(kind report.EventKind, words string) bool {
 	for _, e := range c.events {
 		if e.Kind == kind && strings.Contains(e.Text, words) {
 			return true
@@ -341,7 +342,7 @@ func (p *pair) check() {
 		p.t.Error(rule)
 	}
 	for _, c := range p.copies {
-		if c.Replica != nil && c.saw(replica.Diverged, "diverged") {
+		if c.Replica != nil && c.saw(report.Diverged, "diverged") {
 			p.t.Errorf("%s diverged", c.p.Name)
 		}
 	}

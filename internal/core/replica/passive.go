@@ -5,6 +5,7 @@ package replica
 import (
 	"fmt"
 
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine/event"
 )
 
@@ -34,7 +35,7 @@ func (r *backup) observe() {
 		}
 	}
 	if err := r.ft.Loaded(r.now, seq, step, 0); err != nil {
-		r.report(Event{Kind: Trouble, Text: err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: err.Error()})
 	}
 }
 

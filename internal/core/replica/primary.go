@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/migrate"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
 )
@@ -165,7 +166,7 @@ func (r *primary) work() (next ft.Time) {
 	}
 	if err := r.fencedOut(); err != nil {
 		if !r.ft.Leaving() {
-			r.report(Event{Kind: Trouble, Text: err.Error()})
+			r.report(Event{Kind: report.Trouble, Text: err.Error()})
 		}
 		r.ft.Fenced(r.now, err.Error())
 		return r.now
@@ -283,7 +284,7 @@ func (r *primary) logged(e event.Entry) {
 	r.stats.Entries++
 	if r.cfg.Sink != nil && r.sinkErr == nil {
 		if r.sinkErr = r.cfg.Sink(e); r.sinkErr != nil {
-			r.report(Event{Kind: Trouble, Text: "recording stopped: " + r.sinkErr.Error()})
+			r.report(Event{Kind: report.Trouble, Text: "recording stopped: " + r.sinkErr.Error()})
 		}
 	}
 	r.archiver.logged(e)
@@ -295,7 +296,7 @@ func (r *primary) logged(e event.Entry) {
 		r.media.lastDone[done.Device] = e.Seq
 	}
 	if err := r.ft.Append(r.now, e); err != nil {
-		r.report(Event{Kind: Trouble, Text: err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: err.Error()})
 	}
 }
 

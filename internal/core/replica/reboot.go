@@ -7,6 +7,7 @@ import (
 	"math/bits"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 )
 
 const (
@@ -34,10 +35,10 @@ func (b *reboots) note(count uint64, now ft.Time) (e Event, due bool) {
 	}
 	b.seen, b.last, b.inRow = count, now, b.inRow+1
 	if b.inRow < rebootsOfLoop {
-		return Event{Kind: Rebooted, Text: "the guest is rebooting at its own request"}, true
+		return Event{Kind: report.Rebooted, Text: "the guest is rebooting at its own request"}, true
 	}
 	text := fmt.Sprintf("the guest has rebooted %d times in a row, less than ten minutes apart", b.inRow)
-	return Event{Kind: RebootLoop, Text: text}, b.inRow == rebootsOfLoop || bits.OnesCount64(b.inRow) == 1
+	return Event{Kind: report.RebootLoop, Text: text}, b.inRow == rebootsOfLoop || bits.OnesCount64(b.inRow) == 1
 }
 
 // PowerOns is a number that changes with every reset of the guest.

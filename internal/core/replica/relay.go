@@ -113,20 +113,10 @@ func (r *Replica) passOn(slot event.DeviceID, n world.Network) bool {
 			r.outflow.quietAt = r.now + relayQuiet
 		}
 	}
-	if b := AppendRelayed([]byte{packetRelay}, slot, frames); len(b) > 1 {
+	if b := replay.AppendRelayed([]byte{packetRelay}, slot, frames); len(b) > 1 {
 		r.outflow.line.Send(b)
 	}
 	return len(frames) > 0
-}
-
-// AppendRelayed encodes up to 64 frames of one network for TakeRelayed. It leaves out those that no log could carry.
-func AppendRelayed(b []byte, slot event.DeviceID, frames []event.Frame) []byte {
-	frames = slices.DeleteFunc(slices.Clone(frames), func(f event.Frame) bool { return len(f.Data) == 0 || !loggable(f) })
-	with, err := replay.AppendBatch(b, []event.Entry{{Seq: 1, Input: event.Frames{Device: slot, Frames: frames}}})
-	if err != nil || len(frames) == 0 {
-		return b
-	}
-	return with
 }
 
 func isMulticast(f event.Frame) bool { return len(f.Data) > 0 && f.Data[0]&1 != 0 }

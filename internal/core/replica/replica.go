@@ -23,6 +23,7 @@ import (
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/migrate"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -76,7 +77,7 @@ type Config struct {
 // DefaultConfig returns the values of the product but for the identities in FT.
 func DefaultConfig() Config {
 	return Config{FT: ft.Defaults(), Slice: 10_000, HashEvery: ft.Second, Console: event.UART, CloneShare: 500, SettleEvery: settleEvery,
-		HangTimeout: DefaultHangTimeout}
+		HangTimeout: ft.DefaultHangTimeout}
 }
 
 // World is what a replica runs against. Channel is nil for a VM without a backup.
@@ -376,7 +377,7 @@ func (r *Replica) do(a ft.Action) {
 }
 
 func (r *Replica) changed(c ft.Changed) {
-	r.report(Event{Kind: StateChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: c.Epoch, Text: c.Why, Pause: r.pause.follow(c, r.now)})
+	r.report(Event{Kind: report.StateChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: c.Epoch, Text: c.Why, Pause: r.pause.follow(c, r.now)})
 	r.role.changed(c)
 	switch c.To {
 	case ft.Off:
@@ -388,7 +389,7 @@ func (r *Replica) changed(c ft.Changed) {
 
 // fail ends this copy: something that it depends on has failed.
 func (r *Replica) fail(err error) {
-	r.report(Event{Kind: Trouble, Text: err.Error()})
+	r.report(Event{Kind: report.Trouble, Text: err.Error()})
 	if r.side == nil {
 		r.done = fmt.Errorf("%w: %w", ErrHalted, err)
 		return
@@ -416,7 +417,7 @@ func (r *Replica) pollClaim() {
 	switch {
 	case err != nil:
 		outcome = ft.Unknown
-		r.report(Event{Kind: Trouble, Text: "the arbiter can't be reached: " + err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: "the arbiter can't be reached: " + err.Error()})
 	case verdict.Won:
 		outcome = ft.Won
 	}

@@ -5,13 +5,14 @@ package replica
 import (
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine/event"
 )
 
 // Event is something that people want to know.
 type Event struct {
 	At    ft.Time
-	Kind  EventKind
+	Kind  report.EventKind
 	Text  string
 	From  ft.State // of StateChanged
 	To    ft.State
@@ -31,38 +32,6 @@ type HaltError struct {
 
 func (e HaltError) Error() string { return ErrHalted.Error() + ": " + e.Why }
 func (e HaltError) Unwrap() error { return ErrHalted }
-
-// EventKind is the kind of an Event.
-type EventKind string
-
-const (
-	StateChanged    EventKind = "state"
-	FollowerChanged EventKind = "follower" // one of several backups, or a passive follower
-	CloneBegan      EventKind = "clone-began"
-	CloneRound      EventKind = "clone-round"
-	CloneFrozen     EventKind = "clone-frozen"
-	CloneSent       EventKind = "clone-sent"
-	WentLive        EventKind = "live"
-	Restarted       EventKind = "restarted"
-	Drain           EventKind = "drain"
-	Trouble         EventKind = "trouble"
-	Diverged        EventKind = "diverged" // this copy differs from its log
-	Operated        EventKind = "operation"
-	GuestExit       EventKind = "exit"
-	Crashed         EventKind = "crash"
-	Rebooted        EventKind = "rebooted"     // at the guest's own request
-	RebootLoop      EventKind = "reboot-loop"  // instead of Rebooted
-	GuestFrozen     EventKind = "guest-frozen" // its file systems, long after a snapshot
-	UnknownMSR      EventKind = "unknown-msr"
-	DiskFailed      EventKind = "disk-error"
-	ResyncBegan     EventKind = "resync-began"
-	ResyncRound     EventKind = "resync"
-	ResyncEnded     EventKind = "resync-ended"
-	BackupDropped   EventKind = "backup-dropped" // because it held the primary back
-	VerifyBegan     EventKind = "verify-began"
-	VerifyEnded     EventKind = "verify-ended"
-	DiskDamaged     EventKind = "disk-damaged" // a verification has ended, and has found damage
-)
 
 // Stats counts what went by, for metrics.
 type Stats struct {

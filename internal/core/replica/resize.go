@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
@@ -109,7 +110,7 @@ func (r *media) grown(done event.DiskDone) {
 	case ours:
 		r.endOperation(fmt.Errorf("the disk in slot %d did not grow: check its host's free space and its store's log", r.op.slot))
 	case r.m.Config().Devices[done.Device].Capacity > r.disks[done.Device].Size(): // begun as a backup
-		r.report(Event{Kind: Trouble, Text: fmt.Sprintf("the disk in slot %d is smaller on this host than the size that the guest sees: enlarge it", done.Device)})
+		r.report(Event{Kind: report.Trouble, Text: fmt.Sprintf("the disk in slot %d is smaller on this host than the size that the guest sees: enlarge it", done.Device)})
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"fmt"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/changes"
 	"tandem/internal/core/world/checksum"
@@ -144,7 +145,7 @@ func (r *resyncer) newResyncs() (list []*resync) {
 		}
 		c.scope = changes.NewBitmap(c.size)
 		c.scope.SetRange(0, c.size)
-		r.report(Event{Kind: ResyncBegan, Text: fmt.Sprintf("the disk in slot %d (%d MiB) is being compared with the backup's", i, c.size>>20)})
+		r.report(Event{Kind: report.ResyncBegan, Text: fmt.Sprintf("the disk in slot %d (%d MiB) is being compared with the backup's", i, c.size>>20)})
 	}
 	return list
 }
@@ -422,9 +423,9 @@ func parseResync(b []byte) (op byte, slot event.DeviceID, block uint64, rest []b
 
 // giveUpBackup ends the making of a backup.
 func (r *leader) giveUpBackup(why string) {
-	r.report(Event{Kind: Trouble, Text: why})
+	r.report(Event{Kind: report.Trouble, Text: why})
 	if err := r.cloning.follower.Detach(r.now, why); err != nil {
-		r.report(Event{Kind: Trouble, Text: err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: err.Error()})
 	}
 	r.act()
 }
@@ -444,13 +445,13 @@ func (x *resyncing) progress() (done, left uint64) {
 func (r *resyncer) noteResync(c *resync) {
 	if c.frozen && c.gone() && c.told != ft.Never {
 		c.told = ft.Never
-		r.report(Event{Kind: ResyncEnded, Text: fmt.Sprintf("the disk in slot %d: %d MiB read, %d KiB sent in %.2f s",
+		r.report(Event{Kind: report.ResyncEnded, Text: fmt.Sprintf("the disk in slot %d: %d MiB read, %d KiB sent in %.2f s",
 			c.slot, c.read*diskBlock>>20, c.sent>>10, float64(r.turnTime()-c.began)/float64(ft.Second))})
 		return
 	}
 	if c.told != ft.Never && r.turnTime() >= c.told+resyncReport {
 		c.told = r.turnTime()
-		r.report(Event{Kind: ResyncRound, Text: fmt.Sprintf("the disk in slot %d: %d MiB read, %d MiB sent, %d MiB left",
+		r.report(Event{Kind: report.ResyncRound, Text: fmt.Sprintf("the disk in slot %d: %d MiB read, %d MiB sent, %d MiB left",
 			c.slot, c.read*diskBlock>>20, c.sent>>20, c.left()>>20)})
 	}
 }

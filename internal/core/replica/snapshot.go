@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/migrate"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -78,7 +79,7 @@ func (r *Replica) TakeSnapshot(number uint64) error {
 		return refused("a backup is being created or was just lost (%v): try again in a moment", p.ft.State())
 	case p.taking.Under || p.freezing.left > 0:
 		return refused("a snapshot is being taken: try again when it has finished")
-	case p.mover.moving.Phase != NotMoving:
+	case p.mover.moving.Phase != report.NotMoving:
 		return refused("the disk in slot %d is being moved: try again when the move has finished", p.mover.moving.Slot)
 	case p.failures.stopped:
 		return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
@@ -106,7 +107,7 @@ func (r *Replica) beginTaking(number uint64) {
 	if flash := r.m.Variables(); flash != nil {
 		r.taking.kept.Variables(flash)
 	}
-	r.report(Event{Kind: Operated, Text: "a snapshot of the VM is being taken"})
+	r.report(Event{Kind: report.Operated, Text: "a snapshot of the VM is being taken"})
 }
 
 // freezeDisks has disks keep what they hold.
@@ -149,7 +150,7 @@ func (r *Replica) allFrozen() {
 
 func (r *primary) frozen(err error) {
 	if err != nil {
-		r.report(Event{Kind: Trouble, Text: "snapshot: " + err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: "snapshot: " + err.Error()})
 		r.control(event.Frozen, 0)
 		r.endTaking("", err)
 		return
@@ -255,5 +256,5 @@ func (r *Replica) endTaking(name string, err error) {
 		}
 	}
 	r.taking = taking{Snapshot: Snapshot{Number: t.Number, Name: name, Err: err}}
-	r.report(Event{Kind: Operated, Text: text})
+	r.report(Event{Kind: report.Operated, Text: text})
 }

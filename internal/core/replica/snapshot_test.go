@@ -10,6 +10,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/machinetest"
@@ -138,7 +139,7 @@ func TestSnapshotRefused(t *testing.T) {
 	p.vm.Spare(newDisk, machinetest.DiskSize, machinetest.DiskSlot)
 	p.moves(p.a)
 	refused(p.a, "being moved")
-	p.awaitPhase(p.a, replica.BothDisks)
+	p.awaitPhase(p.a, report.BothDisks)
 	p.settle(p.a)
 	if err := p.a.TakeSnapshot(p.number()); err != nil {
 		t.Error(err)

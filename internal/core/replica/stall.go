@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/machine/event"
 )
 
@@ -22,8 +23,6 @@ import (
 // hosts are equally slow.
 
 const (
-	// DefaultHangTimeout is the default of Config.HangTimeout.
-	DefaultHangTimeout = 10 * ft.Second
 	// watchEvery is the time between two looks for stalls.
 	watchEvery = 20 * ft.Millisecond
 	// starvedShare is the mean CPU share, in thousandths, below which a guest counts as waiting for its backup.
@@ -106,7 +105,7 @@ func (r *primary) watchBackups() {
 			why = StallChannel
 		}
 		s.dropped = Laggard{w.follower.Peer().Name, why}
-		r.report(Event{Kind: BackupDropped, Text: "a backup is dropped because it holds the VM back: " + string(why)})
+		r.report(Event{Kind: report.BackupDropped, Text: "a backup is dropped because it holds the VM back: " + string(why)})
 		w.follower.Drop(r.now, string(why))
 		r.act()
 	}

@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/machinetest"
 	"tandem/test/sim"
@@ -42,7 +43,7 @@ func TestHungDiskFailsOver(t *testing.T) {
 	for _, stall := range []world.Time{10 * hang, hang * 2 / 5} {
 		eachSeed(t, managedDisks(t), func(p *pair) {
 			p.protected()
-			if !p.stutter(stall, 20*ms, 3*hang, func() bool { return p.b.state() == ft.Solo }, p.a) || !p.a.saw(replica.Trouble, "hangs") {
+			if !p.stutter(stall, 20*ms, 3*hang, func() bool { return p.b.state() == ft.Solo }, p.a) || !p.a.saw(report.Trouble, "hangs") {
 				p.t.Fatalf("no failover\n%s", p.describe())
 			}
 			p.goesOn(p.b)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 )
@@ -71,9 +72,9 @@ func (r *leader) startAgain() {
 	r.m.Start()
 	switch {
 	case found.Boot != nil:
-		r.report(Event{Kind: Restarted, Text: found.Text})
+		r.report(Event{Kind: report.Restarted, Text: found.Text})
 	case found.Text != "":
-		r.report(Event{Kind: Trouble, Text: found.Text})
+		r.report(Event{Kind: report.Trouble, Text: found.Text})
 	}
 	r.catchUpWall()
 	r.idle = true

@@ -9,6 +9,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/core"
@@ -62,7 +63,7 @@ func TestResetReadsDisk(t *testing.T) {
 		unread = errors.New("no entry")
 		p.ask(p.a, p.a.Reset)
 		p.boots(3)
-		if p.a.state() != ft.Protected || !p.a.saw(replica.Trouble, "no entry") {
+		if p.a.state() != ft.Protected || !p.a.saw(report.Trouble, "no entry") {
 			t.Errorf("%v after a reset that changes nothing\n%s", p.a.state(), p.describe())
 		}
 
@@ -96,7 +97,7 @@ func TestResetAndFailover(t *testing.T) {
 		p.protected()
 		p.ask(p.a, p.a.Reset)
 		p.await("the reset", sim.Second, func() bool { return reads == 1 })
-		heard := p.b.saw(replica.Operated, "reset button")
+		heard := p.b.saw(report.Operated, "reset button")
 		p.a.p.Kill()
 		p.goesOn(p.b)
 		if got := p.b.Machine().Config().Append; heard && got != "other" {

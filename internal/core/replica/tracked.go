@@ -7,6 +7,7 @@ import (
 	"errors"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
 )
@@ -207,7 +208,7 @@ func (r *backup) pollMarking() {
 	case err != nil && r.ft.State() == ft.Replaying && r.now < r.markAgain:
 	case err != nil && r.ft.State() == ft.Replaying:
 		r.markAgain = r.now + settleEvery
-		r.report(Event{Kind: Trouble, Text: "this host's disks could not be marked as current, so the VM can't boot from them yet: " + err.Error()})
+		r.report(Event{Kind: report.Trouble, Text: "this host's disks could not be marked as current, so the VM can't boot from them yet: " + err.Error()})
 		r.marking = r.w.Site.Synchronized(r.ft.Status().Epoch)
 	default:
 		r.marking = nil

@@ -11,6 +11,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/changes"
 	"tandem/internal/machine"
@@ -44,7 +45,7 @@ func TestTrackedResync(t *testing.T) {
 			if round == 0 {
 				what = "(all of its data)"
 			}
-			if read := now.Stats().ResyncDone; !now.saw(replica.ResyncBegan, what) || round > 0 && read >= machinetest.DiskSize {
+			if read := now.Stats().ResyncDone; !now.saw(report.ResyncBegan, what) || round > 0 && read >= machinetest.DiskSize {
 				p.t.Fatalf("round %d read %d KiB, and did not compare %s\n%s", round, read>>10, what, p.describe())
 			}
 			now.events = nil
@@ -170,7 +171,7 @@ func TestFailingDiskFailsOver(t *testing.T) {
 		p.protected()
 		p.a.site.Own.Fail, p.a.site.Own.Torn = 1, true
 		p.goesOn(p.b)
-		if bytes.Contains(p.vm.Console.Printed, []byte("disk error")) || !p.a.saw(replica.Trouble, "moves to the backup's host") {
+		if bytes.Contains(p.vm.Console.Printed, []byte("disk error")) || !p.a.saw(report.Trouble, "moves to the backup's host") {
 			p.t.Errorf("the guest was told, or nobody else was\n%s", p.describe())
 		}
 		p.check()
@@ -186,7 +187,7 @@ func TestBothDisksFill(t *testing.T) {
 			p.b.site.Own.Full = true
 			p.w.Run(later)
 			p.a.site.Own.Full = true
-			p.await("an error for the guest", 20*sim.Second, func() bool { return p.a.saw(replica.DiskFailed, "passed to the guest") })
+			p.await("an error for the guest", 20*sim.Second, func() bool { return p.a.saw(report.DiskFailed, "passed to the guest") })
 			if p.a.Err() != nil {
 				p.t.Errorf("the primary has left the VM to a backup that can't write\n%s", p.describe())
 			}

@@ -8,11 +8,11 @@ import (
 	"testing"
 
 	"tandem/internal/machine"
+	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/loader"
 	"tandem/internal/machine/machinetest"
 	"tandem/internal/machine/x86/flash"
-	"tandem/internal/machine/x86/pc"
 	"tandem/test/sim"
 )
 
@@ -37,7 +37,7 @@ func flashWriter(t *testing.T) machine.Config {
 		t.Fatal(err)
 	}
 	cfg := machinetest.On(t, core.AMD64, 1)
-	cfg.RAM, cfg.Boot = pc.MinFirmwareRAM, boot
+	cfg.RAM, cfg.Boot = catalog.MinFirmwareRAM, boot
 	return cfg
 }
 

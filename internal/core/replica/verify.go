@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/changes"
 	"tandem/internal/core/world/checksum"
@@ -38,11 +39,6 @@ const (
 	maxRepairs = 2
 	// roundTime is how long a round may take. A channel that breaks and is restored loses its packets.
 	roundTime = 60 * ft.Second
-
-	// DefaultVerifyRate is how many bytes a verification reads on each host in a second.
-	DefaultVerifyRate = 64 << 20
-	// LeastVerifyRate is the lowest rate that can be asked for.
-	LeastVerifyRate = 64 << 10
 )
 
 // Verification is one that is in progress, or the last one.
@@ -139,13 +135,13 @@ func (r *Replica) Verify(o VerifyOptions) error {
 	switch {
 	case !p.anyTracked():
 		return refused("the VM has no replicated disk that a cluster manages")
-	case o.Rate < LeastVerifyRate:
-		return refused("a rate of %d bytes a second: give at least %d", o.Rate, LeastVerifyRate)
+	case o.Rate < checksum.LeastVerifyRate:
+		return refused("a rate of %d bytes a second: give at least %d", o.Rate, checksum.LeastVerifyRate)
 	case !ready:
 		return refused("a backup is being created or was just lost (%v): try again when the VM is protected", p.ft.State())
 	case !p.allKnowChecksums(backups):
 		return refused("a backup runs a release of tandem that can't verify disks: upgrade its host, and give the VM a new backup there")
-	case p.mover.moving.Phase != NotMoving:
+	case p.mover.moving.Phase != report.NotMoving:
 		return refused("the disk in slot %d is being moved: try again when the move has finished", p.mover.moving.Slot)
 	case o.Prefer != "" && v.preferred == checksum.NoCopy:
 		return refused("the VM has no copy with the token %q: the primary's status lists them", o.Prefer)
@@ -158,7 +154,7 @@ func (r *Replica) Verify(o VerifyOptions) error {
 		}
 	}
 	p.verifier.verifying, p.damage.unverified = v, false
-	p.report(Event{Kind: VerifyBegan, Text: fmt.Sprintf("the disks are being verified: %d MiB on %d of the hosts", v.Total>>20, v.Copies)})
+	p.report(Event{Kind: report.VerifyBegan, Text: fmt.Sprintf("the disks are being verified: %d MiB on %d of the hosts", v.Total>>20, v.Copies)})
 	return nil
 }
 
@@ -189,7 +185,7 @@ func (r *verifier) verifyDisks() (due ft.Time) {
 	switch {
 	case !v.Under:
 		return ft.Never
-	case r.moving.Phase != NotMoving:
+	case r.moving.Phase != report.NotMoving:
 		r.endVerifying(errors.New("a disk is being moved"))
 	case v.round != nil && r.turnTime() >= v.round.deadline:
 		r.endVerifying(fmt.Errorf("a host has not read disk %d at byte %d within %d s", v.at.Slot, v.at.Offset, roundTime/ft.Second))
@@ -404,17 +400,17 @@ func (r *verifier) endVerifying(err error) {
 	for _, name := range r.copyNames(v.backups) {
 		repaired += v.Repaired[name]
 	}
-	e := Event{Kind: DiskDamaged}
+	e := Event{Kind: report.DiskDamaged}
 	switch {
 	case err != nil:
-		e = Event{Kind: VerifyEnded, Text: "the verification of the disks was aborted: " + err.Error()}
+		e = Event{Kind: report.VerifyEnded, Text: "the verification of the disks was aborted: " + err.Error()}
 	case v.Unresolved > 0:
 		e.Text = fmt.Sprintf("the disks were verified: %d damaged sectors were repaired, and %d could not be, the first at byte %d of disk %d; "+
 			"tandem disk verify says how to choose a copy", repaired, v.Unresolved, v.FirstUnresolved.Offset, v.FirstUnresolved.Slot)
 	case repaired > 0:
 		e.Text = fmt.Sprintf("the disks were verified: %d damaged sectors were repaired; check the drives of the hosts", repaired)
 	default:
-		e = Event{Kind: VerifyEnded, Text: "the disks were verified, and nothing is wrong"}
+		e = Event{Kind: report.VerifyEnded, Text: "the disks were verified, and nothing is wrong"}
 	}
 	if err == nil && v.Unresolved == 0 {
 		r.damage.reads = nil

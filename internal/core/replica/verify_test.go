@@ -9,7 +9,9 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
+	"tandem/internal/core/world/checksum"
 	"tandem/test/sim"
 )
 
@@ -29,7 +31,7 @@ func (p *pair) withData() (want []byte) {
 
 func (p *pair) verify(c *copyOf, prefer string) replica.Verification {
 	p.t.Helper()
-	p.ask(c, func() error { return c.Verify(replica.VerifyOptions{Rate: replica.DefaultVerifyRate, Prefer: prefer}) })
+	p.ask(c, func() error { return c.Verify(replica.VerifyOptions{Rate: checksum.DefaultVerifyRate, Prefer: prefer}) })
 	return p.verified(c)
 }
 
@@ -105,7 +107,7 @@ func TestVerifyRepairs(t *testing.T) {
 		c.site.Own.Rot(nearGuest + 512)
 		c.site.Own.Rot(farAway)
 		v := p.verify(p.a, "")
-		if v.Repaired["a"] != 1 || v.Repaired["b"] != 1 || v.Repaired["c"] != 2 || v.Unresolved != 0 || !p.a.saw(replica.DiskDamaged, "4 damaged sectors") {
+		if v.Repaired["a"] != 1 || v.Repaired["b"] != 1 || v.Repaired["c"] != 2 || v.Unresolved != 0 || !p.a.saw(report.DiskDamaged, "4 damaged sectors") {
 			p.t.Errorf("%+v", v)
 		}
 		p.holds(want, p.a, p.b, c)
@@ -166,7 +168,7 @@ func TestVerifyWithOlderBackup(t *testing.T) {
 		p.link.End(1).Self.Checksums = false
 		p.protected()
 		pairings := p.b.site.Own.Changes.Pairings()
-		if err := p.a.Verify(replica.VerifyOptions{Rate: replica.DefaultVerifyRate}); !errors.Is(err, replica.ErrRefused) {
+		if err := p.a.Verify(replica.VerifyOptions{Rate: checksum.DefaultVerifyRate}); !errors.Is(err, replica.ErrRefused) {
 			p.t.Errorf("verify: %v", err)
 		}
 		if got := p.forgets(p.a); !got[0] || !paired(p.a, p.b) || len(p.b.site.Own.Changes.Pairings()) != len(pairings) || p.a.state() != ft.Protected {

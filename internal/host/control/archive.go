@@ -4,26 +4,10 @@ package control
 
 import (
 	"context"
-	"errors"
 	"net"
-	"net/http"
 
 	"tandem/client"
 )
-
-// OnArchive says who serves the connection over which the VM is archived.
-func (s *Server) OnArchive(serve func(net.Conn)) { s.archive.Store(&serve) }
-
-func (s *Server) getArchive(w http.ResponseWriter, _ *http.Request) {
-	serve := s.archive.Load()
-	if serve == nil {
-		answer(w, http.StatusConflict, errors.New("this copy can't be archived"))
-		return
-	}
-	if conn, err := Hijack(w); err == nil {
-		(*serve)(conn)
-	}
-}
 
 // DialArchive opens that connection through the control socket at path.
 func DialArchive(ctx context.Context, path string) (net.Conn, error) {

@@ -15,6 +15,3 @@ type Arrival struct {
 	// Confirmed says when some machines have last confirmed that they got the answer to a probe, by their addresses.
 	Confirmed map[netip.Addr]float64 `json:"confirmed_age_seconds,omitempty"`
 }
-
-// OnArrivals makes the arrivals part of the status. Any goroutine may call report.
-func (s *Server) OnArrivals(report func() []Arrival) { s.arrivals.Store(&report) }

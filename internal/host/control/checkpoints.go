@@ -2,8 +2,6 @@
 
 package control
 
-import "tandem/internal/core/replica"
-
 // Checkpoints counts those that a copy has taken as the primary.
 type Checkpoints struct {
 	CPUModel     string  `json:"cpu_model,omitempty"`    // of a guest on KVM
@@ -23,16 +21,3 @@ type Checkpoints struct {
 
 // LinkLimits reports that the guest writes faster than the link carries its checkpoints.
 func (s Status) LinkLimits() bool { return s.Checkpoints != nil && s.Checkpoints.LinkLimits }
-
-func checkpointsOf(r *replica.Replica) *Checkpoints {
-	cfg, n := r.Machine().Config(), r.Stats().Checkpoints
-	if !cfg.Checkpoints {
-		return nil
-	}
-	c := &Checkpoints{Count: n.Count, Paused: seconds(n.Paused), Waited: seconds(n.Waited), LongestPause: seconds(n.LongestPause),
-		Rested: seconds(n.Rested), LinkLimits: n.LinkLimits, Compared: n.Compared, Changed: n.Changed, Bytes: n.Bytes, Swept: n.Swept, WholeMemory: n.WholeMemory}
-	if cfg.CPU.Exists() {
-		c.CPUModel, c.Threads = cfg.CPU.String(), cfg.Harts
-	}
-	return c
-}

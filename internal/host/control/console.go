@@ -3,7 +3,6 @@
 package control
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,28 +11,6 @@ import (
 
 	"tandem/client"
 )
-
-// getConsole makes a request's connection one with the console.
-func (s *Server) getConsole(w http.ResponseWriter, req *http.Request) {
-	if !s.viewers.admit(w) {
-		return
-	}
-	role := s.current().Role
-	if s.join == nil || role != "primary" {
-		answer(w, http.StatusConflict, errors.New("this copy has no console: ask the VM's primary"))
-		return
-	}
-	run, err := s.join(req.URL.Query().Get("recent") != "no")
-	if err != nil {
-		answer(w, http.StatusConflict, err)
-		return
-	}
-	conn, err := Hijack(w)
-	if err != nil {
-		return
-	}
-	s.viewers.track(run)(conn)
-}
 
 // Hijack answers a request by an upgrade to ConsoleProtocol.
 func Hijack(w http.ResponseWriter) (net.Conn, error) {

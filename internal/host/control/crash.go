@@ -2,33 +2,11 @@
 
 package control
 
-import (
-	"net/url"
-
-	"tandem/internal/core/replica"
-)
-
 // Crash is what a copy knows about the crashes of its guest, and what it does about them.
 type Crash struct {
 	Count  uint64 `json:"count"`          // since the VM was started
 	Down   string `json:"down,omitempty"` // why the guest is down now, such as "its kernel panicked"
 	Resets bool   `json:"resets"`         // the policy is reset, and not report
-}
-
-func crashOf(r *replica.Replica) *Crash {
-	record := r.Crashes()
-	c := &Crash{Count: record.Count, Resets: r.ResetsOnCrash()}
-	if record.Down {
-		c.Down = record.Cause.String()
-	}
-	return c
-}
-
-func onCrash(reset bool) func(url.Values) (order, error) {
-	return plain(func(r *replica.Replica) error {
-		r.SetResetOnCrash(reset)
-		return nil
-	})
 }
 
 // SetResetOnCrash chooses whether the copy resets a guest that has crashed, or only reports it. A backup

@@ -18,30 +18,11 @@ import (
 // ErrCannotExec is the error of Exec for a copy that is too old for it.
 var ErrCannotExec = errors.New("the primary is of an older release: replace it with tandem migrate")
 
-type execRequest struct {
+// ExecRequest is the body of POST /exec.
+type ExecRequest struct {
 	Command string        `json:"command"`
 	Input   string        `json:"input,omitempty"`
 	Limit   time.Duration `json:"limit_ns"`
-}
-
-// postExec has the guest agent run a command. It answers with an agent.Ending, or with 409 and {"error": why}.
-func (s *Server) postExec(w http.ResponseWriter, req *http.Request) {
-	var q execRequest
-	if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, 64<<10)).Decode(&q); err != nil {
-		answer(w, http.StatusBadRequest, err)
-		return
-	}
-	a := s.agent.Load()
-	if a == nil {
-		answer(w, http.StatusConflict, agent.ErrAbsent)
-		return
-	}
-	end, err := a.Check(q.Command, q.Input, min(q.Limit, time.Minute))
-	if err != nil {
-		answer(w, http.StatusConflict, err)
-		return
-	}
-	_ = json.NewEncoder(w).Encode(end) // the daemon notices a missing answer
 }
 
 // Exec has the guest agent run a command with a time limit. A copy of release 0.7 drops the input.
@@ -49,7 +30,7 @@ func (c *Client) Exec(ctx context.Context, command, input string, limit time.Dur
 	const slack = 3 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, limit+slack)
 	defer cancel()
-	body, _ := json.Marshal(execRequest{command, input, limit}) // strings and a number always have an encoding
+	body, _ := json.Marshal(ExecRequest{command, input, limit}) // strings and a number always have an encoding
 	req, err := http.NewRequestWithContext(ctx, "POST", "http://replica/exec", bytes.NewReader(body))
 	if err != nil {
 		return end, err

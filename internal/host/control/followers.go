@@ -4,8 +4,6 @@ package control
 
 import (
 	"net/url"
-
-	"tandem/internal/core/replica"
 )
 
 // Follower is a backup or a passive follower, as its primary sees it.
@@ -19,41 +17,14 @@ type Follower struct {
 	Executed     uint64  `json:"executed_entry"`
 }
 
-func followersOf(r *replica.Replica) (backups, passive []Follower) {
-	for _, f := range r.Followers() {
-		x := Follower{Owner: f.Name, Address: f.Address, State: f.State.String(), LagSeconds: seconds(f.Lag), RoundTrip: seconds(f.Trip),
-			Acknowledged: uint64(f.Acked), Executed: uint64(f.Backup.Executed)}
-		if f.Passive {
-			passive = append(passive, x)
-		} else {
-			backups = append(backups, x)
-		}
-	}
-	return backups, passive
-}
-
 // Laggard is the last backup that a primary has dropped because it held the VM back.
 type Laggard struct {
 	Owner string `json:"owner"`
 	Why   string `json:"why"`
 }
 
-func laggardOf(r *replica.Replica) *Laggard {
-	if l := r.Laggard(); l.Name != "" {
-		return &Laggard{l.Name, string(l.Why)}
-	}
-	return nil
-}
-
 // Yield has a protected primary end at once, so that a backup takes over.
 func (c *Client) Yield(why string) error { return c.Command(CmdYield, url.Values{"why": {why}}) }
-
-// naming is a command that may name a follower in a parameter.
-func naming(parameter string, do func(*replica.Replica, string) error) func(url.Values) (order, error) {
-	return func(q url.Values) (order, error) {
-		return func(r *replica.Replica) error { return do(r, q.Get(parameter)) }, nil
-	}
-}
 
 // SwitchTo is Switch with a chosen backup. The other backups follow the new primary.
 func (c *Client) SwitchTo(owner string) error { return c.Command(CmdSwitch, url.Values{"to": {owner}}) }

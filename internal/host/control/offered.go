@@ -3,12 +3,10 @@
 package control
 
 import (
-	"cmp"
 	"encoding/hex"
 	"fmt"
 	"net/url"
 
-	"tandem/internal/core/replica"
 	"tandem/internal/machine/event"
 )
 
@@ -17,13 +15,6 @@ type Lost struct {
 	Slot   event.DeviceID `json:"slot"`
 	Offset uint64         `json:"offset"`
 	Length uint64         `json:"length"`
-}
-
-func lostOf(v replica.Verification) (list []Lost) {
-	for _, l := range v.Lost {
-		list = append(list, Lost{l.Slot, l.Offset, l.Length})
-	}
-	return list
 }
 
 const (
@@ -37,12 +28,4 @@ func (c *Client) OfferSectors(slot event.DeviceID, offset uint64, data []byte) (
 		err = c.Command(CmdDiskOffer, url.Values{"slot": {fmt.Sprint(slot)}, "offset": {fmt.Sprint(offset + uint64(at))}, "data": {hex.EncodeToString(part)}})
 	}
 	return err
-}
-
-func offerOrder(q url.Values) (order, error) {
-	slot, badSlot := number(q, "slot", 8)
-	offset, badOffset := number(q, "offset", 63)
-	data, badData := hex.DecodeString(q.Get("data"))
-	at := replica.Place{Slot: event.DeviceID(slot), Offset: offset}
-	return func(r *replica.Replica) error { return r.OfferSectors(at, data) }, cmp.Or(badSlot, badOffset, badData)
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"net/http"
 	"time"
 
 	"tandem/internal/host/agent"
@@ -16,10 +15,11 @@ import (
 
 // A pipe is a connection over which the guest agent runs one command with its input. Daemons pass it on like a console.
 
-// maxPiped bounds the request and the answer.
-const maxPiped = 32 << 20
+// MaxPiped bounds the request and the answer.
+const MaxPiped = 32 << 20
 
-type pipeRequest struct {
+// PipeRequest is the first message on a pipe.
+type PipeRequest struct {
 	Command string `json:"command"`
 	Input   []byte `json:"input"`
 }
@@ -31,28 +31,6 @@ type Piped struct {
 	Error string    `json:"error,omitempty"`
 }
 
-func (s *Server) getPipe(w http.ResponseWriter, _ *http.Request) {
-	conn, err := Hijack(w)
-	if err != nil {
-		return
-	}
-	defer conn.Close()
-	var q pipeRequest
-	if json.NewDecoder(io.LimitReader(conn, maxPiped)).Decode(&q) != nil {
-		return
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() { _, _ = io.Copy(io.Discard, conn); cancel() }() // it ends with the connection
-	p, err := Piped{}, agent.ErrAbsent
-	if a := s.agent.Load(); a != nil {
-		p.Exit, err = a.Pipe(ctx, q.Command, q.Input)
-	}
-	if p.Time = time.Now(); err != nil {
-		p.Error = err.Error()
-	}
-	_ = json.NewEncoder(conn).Encode(p) // the daemon notices a missing answer
-}
-
 // DialPipe opens a pipe through the control socket at path.
 func DialPipe(ctx context.Context, path string) (net.Conn, error) {
 	return dialStream(ctx, path, "/pipe")
@@ -62,7 +40,7 @@ func DialPipe(ctx context.Context, path string) (net.Conn, error) {
 func RunPiped(ctx context.Context, conn net.Conn, command string, input []byte) (p Piped, err error) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if json.NewEncoder(conn).Encode(pipeRequest{command, input}) != nil || json.NewDecoder(io.LimitReader(conn, maxPiped)).Decode(&p) != nil {
+	if json.NewEncoder(conn).Encode(PipeRequest{command, input}) != nil || json.NewDecoder(io.LimitReader(conn, MaxPiped)).Decode(&p) != nil {
 		return p, errors.New("the connection to the primary was lost")
 	}
 	if p.Error != "" {

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"tandem/client"
-	"tandem/internal/core/replica"
 )
 
 // The refusals that a caller can act on. An error of a command that is one of them is ErrRefused too.
@@ -17,25 +16,18 @@ var (
 	ErrUndecided = errors.New("the command may or may not have been carried out")
 )
 
-// The codes of these refusals in an answer. Every other refusal has codeRefused.
+// The codes of these refusals in an answer. Every other refusal has CodeRefused.
 const (
-	codeInUse     client.Reason = "in-use"
-	codeUndecided client.Reason = "undecided"
-	codeRefused   client.Reason = "refused"
+	CodeInUse     client.Reason = "in-use"
+	CodeUndecided client.Reason = "undecided"
+	CodeRefused   client.Reason = "refused"
 )
 
-// errSlow is the error of a command that the replica's loop has not finished in time.
-var errSlow = fmt.Errorf("the replica has not answered for %v", commandTime)
+// ErrSlow is the error of a command that the replica's loop has not finished in time.
+var ErrSlow = fmt.Errorf("the replica has not answered for %v", CommandTime)
 
-func codeOf(err error) client.Reason {
-	switch {
-	case errors.Is(err, replica.ErrInUse):
-		return codeInUse
-	case errors.Is(err, errSlow), errors.Is(err, errGone):
-		return codeUndecided
-	}
-	return codeRefused
-}
+// ErrGone is the error of a command that a copy has not served before its end.
+var ErrGone = fmt.Errorf("%w: this copy has ended", ErrRefused)
 
 // refusal is the answer to a command that was not accepted.
 type refusal struct{ body client.ProblemBody }
@@ -47,9 +39,9 @@ func (r refusal) Is(target error) bool {
 	code, text := r.body.Code, r.body.Error
 	switch target {
 	case ErrInUse:
-		return code == codeInUse || code == "" && strings.Contains(text, "the guest uses the disk")
+		return code == CodeInUse || code == "" && strings.Contains(text, "the guest uses the disk")
 	case ErrUndecided:
-		return code == codeUndecided || code == "" && (text == errSlow.Error() || text == errGone.Error())
+		return code == CodeUndecided || code == "" && (text == ErrSlow.Error() || text == ErrGone.Error())
 	}
 	return false
 }

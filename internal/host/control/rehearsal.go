@@ -3,14 +3,10 @@
 package control
 
 import (
-	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"net/url"
 	"strconv"
-
-	"tandem/internal/core/replica"
 )
 
 // Rehearsal is what has come of a copy's tests of the things that it needs as the primary. Ages are in seconds.
@@ -43,9 +39,6 @@ type TapTests struct {
 	Responders map[string]float64 `json:"responders,omitempty"` // by machine: the age of its last answer
 }
 
-// OnRehearsal makes the outcome of the rehearsals part of the status. Any goroutine may call report, with the guest's addresses.
-func (s *Server) OnRehearsal(report func([]CardAddress) *Rehearsal) { s.rehearsal.Store(&report) }
-
 // CardAddress is an address that the guest has used on a network card.
 type CardAddress struct {
 	Card int        `json:"card"`
@@ -54,26 +47,7 @@ type CardAddress struct {
 	IP   netip.Addr `json:"ip"`
 }
 
-func addressesOf(r *replica.Replica) (list []CardAddress) {
-	for _, a := range r.Addresses() {
-		ip, _ := netip.AddrFromSlice(a.IP)
-		list = append(list, CardAddress{a.Card, a.Slot, a.VLAN, ip})
-	}
-	return list
-}
-
 // AskNeighbour has the primary send an ARP request from the MAC address of one of the guest's cards.
 func (c *Client) AskNeighbour(card int, vlan uint16, mac string, ip netip.Addr) error {
 	return c.Command(CmdAsk, url.Values{"card": {strconv.Itoa(card)}, "vlan": {fmt.Sprint(vlan)}, "mac": {mac}, "ip": {ip.String()}})
-}
-
-func askOrder(q url.Values) (order, error) {
-	card, badCard := optional(q, "card")
-	vlan, badVLAN := strconv.ParseUint(q.Get("vlan"), 10, 12)
-	mac, badMAC := net.ParseMAC(q.Get("mac"))
-	ip, _ := netip.ParseAddr(q.Get("ip"))
-	if errors.Join(badCard, badVLAN, badMAC) != nil || !ip.Is4() {
-		return nil, errors.New("this command needs card=N, vlan=N, and the mac and ip of an IPv4 neighbour")
-	}
-	return func(r *replica.Replica) error { return r.AskNeighbour(card, uint16(vlan), [6]byte(mac), ip.As4()) }, nil
 }

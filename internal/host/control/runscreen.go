@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"regexp"
 	"slices"
@@ -21,40 +20,11 @@ import (
 // leaves no file behind and needs no directory that the sandbox may write to. Such a socket has no
 // permissions, so each end checks who is at the other.
 
-func runSocket(pid int) string { return "@tandem-screen-" + strconv.Itoa(pid) }
+// RunSocket returns the address of the socket of the tandem run with a process ID.
+func RunSocket(pid int) string { return "@tandem-screen-" + strconv.Itoa(pid) }
 
-// ListenRun offers the screen and the CD-ROM drive of this process's VM to its own user and to root.
-func ListenRun(join JoinScreen, wake func()) (*Server, error) {
-	ln, err := net.Listen("unix", runSocket(os.Getpid()))
-	if err != nil {
-		return nil, err
-	}
-	s := &Server{ln: ownListener{ln}, wake: wake, done: make(chan struct{})}
-	mux := http.NewServeMux()
-	mux.Handle("GET /screen", join)
-	mux.HandleFunc("POST /{command}", s.postOfRun)
-	s.start(mux)
-	return s, nil
-}
-
-// ownListener hangs up on other users.
-type ownListener struct{ net.Listener }
-
-// Accept implements net.Listener.
-func (l ownListener) Accept() (net.Conn, error) {
-	for {
-		conn, err := l.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		if peer, err := peerOf(conn); err == nil && (peer.Uid == 0 || int(peer.Uid) == os.Geteuid()) {
-			return conn, nil
-		}
-		conn.Close()
-	}
-}
-
-func peerOf(conn net.Conn) (peer *unix.Ucred, err error) {
+// PeerOf returns who is at the other end of a Unix socket.
+func PeerOf(conn net.Conn) (peer *unix.Ucred, err error) {
 	raw, err := conn.(*net.UnixConn).SyscallConn()
 	if err != nil {
 		return nil, err
@@ -65,10 +35,10 @@ func peerOf(conn net.Conn) (peer *unix.Ucred, err error) {
 
 // connectRun connects to the socket of a process, and returns the user who runs that process.
 func connectRun(pid int) (conn net.Conn, uid int, err error) {
-	if conn, err = net.Dial("unix", runSocket(pid)); err != nil {
+	if conn, err = net.Dial("unix", RunSocket(pid)); err != nil {
 		return nil, 0, err
 	}
-	peer, err := peerOf(conn)
+	peer, err := PeerOf(conn)
 	if err == nil && int(peer.Pid) != pid {
 		err = errors.New("another process has its socket")
 	}

@@ -5,64 +5,14 @@ package control
 import (
 	"context"
 	"errors"
-	"io"
 	"net"
-	"net/http"
 )
-
-// JoinScreen admits a viewer to the VM's screen; run serves the connection until it ends.
-type JoinScreen func() (run func(io.ReadWriteCloser), err error)
 
 // ErrNoScreen refuses a viewer of a VM that has no screen.
 var ErrNoScreen = errors.New("this VM has no screen, because it does not boot through firmware (--firmware uefi or bios): use its serial console, with tandem console")
 
 // ErrBackupScreen refuses a viewer who has asked a backup.
 var ErrBackupScreen = errors.New("this copy is a backup, which shows no screen: ask the VM's primary")
-
-// OnScreen says who admits the screen's viewers. A nil Server does nothing.
-func (s *Server) OnScreen(join JoinScreen) {
-	if s == nil {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.screen = join
-}
-
-func (s *Server) getScreen(w http.ResponseWriter, req *http.Request) {
-	status := s.current()
-	s.mu.Lock()
-	join := s.screen
-	s.mu.Unlock()
-	switch {
-	case !s.viewers.admit(w):
-	case status.Role != "primary":
-		answer(w, http.StatusConflict, ErrBackupScreen)
-	case !status.Screen || join == nil:
-		answer(w, http.StatusConflict, ErrNoScreen)
-	default:
-		JoinScreen(func() (func(io.ReadWriteCloser), error) {
-			run, err := join()
-			return s.viewers.track(run), err
-		}).ServeHTTP(w, req)
-	}
-}
-
-// ServeHTTP upgrades a request's connection to a stream of the screen.
-func (join JoinScreen) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	run, err := join()
-	if err != nil {
-		answer(w, http.StatusConflict, err)
-		return
-	}
-	conn, err := Hijack(w)
-	if err != nil { // run gives the viewer's place back, once its connection has ended
-		var far net.Conn
-		conn, far = net.Pipe()
-		far.Close()
-	}
-	run(conn)
-}
 
 // DialScreen opens a stream of the screen through the control socket at path.
 func DialScreen(ctx context.Context, path string) (net.Conn, error) {

@@ -3,12 +3,8 @@
 package control
 
 import (
-	"errors"
 	"net/url"
 	"time"
-
-	"tandem/internal/core/ft"
-	"tandem/internal/core/replica"
 )
 
 // Timers are those that a copy runs with, and how it has fared with them. Copies before release 0.9 do not tell.
@@ -24,15 +20,4 @@ type SetTimers struct{ Timeout, MaxLag time.Duration }
 
 func (o SetTimers) Request() (Command, url.Values) {
 	return "timers", url.Values{"timeout": {o.Timeout.String()}, "max-lag": {o.MaxLag.String()}}
-}
-
-func timersOrder(q url.Values) (order, error) {
-	timeout, badTimeout := time.ParseDuration(q.Get("timeout"))
-	lag, badLag := time.ParseDuration(q.Get("max-lag"))
-	if badTimeout != nil || badLag != nil {
-		return nil, errors.New("this command needs a timeout and a max-lag, such as timeout=300ms and max-lag=100ms")
-	}
-	return func(r *replica.Replica) error {
-		return r.SetTimers(ft.Timers{Timeout: ft.Time(timeout), Lag: ft.Time(lag)})
-	}, nil
 }

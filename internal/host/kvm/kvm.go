@@ -26,10 +26,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/host/confine"
+	"tandem/internal/host/kvm/kvmdev"
 	"tandem/internal/machine/x86/cpumodel"
 )
 
-const device = "/dev/kvm"
+const device = kvmdev.Path
 
 // System is the host's KVM. It stays open for the life of the process.
 type System struct {
@@ -97,15 +98,6 @@ func Probe() (cpumodel.Host, error) {
 		return cpumodel.Host{}, err
 	}
 	return s.host, unix.Close(s.fd)
-}
-
-// Groups returns the group that a user needs in order to open KVM, unless that is root's.
-func Groups() []uint32 {
-	var st unix.Stat_t
-	if unix.Stat(device, &st) != nil || st.Gid == 0 {
-		return nil
-	}
-	return []uint32{st.Gid}
 }
 
 // Host returns what this host can provide.

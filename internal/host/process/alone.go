@@ -10,6 +10,7 @@ import (
 
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/host"
 	"tandem/internal/host/agent"
@@ -83,10 +84,10 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		cfg.Sink, rec.tell = rec.append, console.Tell
 	}
 	cfg.Report = func(e replica.Event) {
-		if e.Kind == replica.DiskFailed || e.Kind == replica.Crashed || e.Kind == replica.UnknownMSR || a.Loader != nil && (e.Kind == replica.Restarted || e.Kind == replica.Trouble) {
+		if e.Kind == report.DiskFailed || e.Kind == report.Crashed || e.Kind == report.UnknownMSR || a.Loader != nil && (e.Kind == report.Restarted || e.Kind == report.Trouble) {
 			console.Tell("tandem: " + e.Text)
 		}
-		if e.Kind == replica.Restarted && rec != nil {
+		if e.Kind == report.Restarted && rec != nil {
 			_ = rec.check(errOtherKernel)
 		}
 	}

@@ -11,10 +11,11 @@ import (
 	"tandem/internal/base/certs"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/host"
 	"tandem/internal/host/confine"
-	"tandem/internal/host/control"
+	"tandem/internal/host/control/server"
 	"tandem/internal/host/link"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -56,13 +57,13 @@ func (p *Passive) Run(ctx context.Context) (err error) {
 	if c.tls.Certificate, c.tls.Peers, err = certs.Load(p.TLS, certs.Replica); err != nil {
 		return err
 	}
-	events, err := control.OpenLog(p.Events)
+	events, err := server.OpenLog(p.Events)
 	if err != nil {
 		return err
 	}
 	c.closers = append(c.closers, events)
 	if p.Control != "" {
-		if c.control, err = control.Listen(p.Control, c.waker.Wake, nil); err != nil {
+		if c.control, err = server.Listen(p.Control, c.waker.Wake, nil); err != nil {
 			return err
 		}
 		c.closers = append(c.closers, c.control)
@@ -79,7 +80,7 @@ func (p *Passive) Run(ctx context.Context) (err error) {
 	cfg.FT.VM, cfg.FT.Machine = vmID(p.Name), machine.Version
 	cfg.Loaded, cfg.Sink = p.Loaded, p.Applied
 	cfg.Report = func(e replica.Event) {
-		p.lostPrimary = p.lostPrimary || e.Kind == replica.StateChanged && (e.Cause == ft.PrimaryLost || e.Cause == ft.HandedOver)
+		p.lostPrimary = p.lostPrimary || e.Kind == report.StateChanged && (e.Cause == ft.PrimaryLost || e.Cause == ft.HandedOver)
 		events.Report(e)
 	}
 	r, err := replica.NewPassive(cfg, c.world)

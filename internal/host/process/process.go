@@ -32,12 +32,14 @@ import (
 	"tandem/internal/base/certs"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/host"
 	"tandem/internal/host/agent"
 	"tandem/internal/host/claim"
 	"tandem/internal/host/confine"
 	"tandem/internal/host/control"
+	"tandem/internal/host/control/server"
 	"tandem/internal/host/feed"
 	"tandem/internal/host/heir"
 	"tandem/internal/host/link"
@@ -62,7 +64,7 @@ type VM struct {
 }
 
 // agentEvents are the events for the reports about the guest agent.
-var agentEvents = map[agent.Kind]replica.EventKind{agent.Note: replica.Operated, agent.Failure: replica.Trouble, agent.StillFrozen: replica.GuestFrozen}
+var agentEvents = map[agent.Kind]report.EventKind{agent.Note: report.Operated, agent.Failure: report.Trouble, agent.StillFrozen: report.GuestFrozen}
 
 // Copy is one copy of a VM that has two.
 type Copy struct {
@@ -201,7 +203,7 @@ type running struct {
 	store   Arbiter // a second one, so that no claim waits for other work
 	saver   *variableSaver
 	world   replica.World
-	control *control.Server
+	control *server.Server
 	agent   *agent.Client
 	tls     link.Config
 	closers []io.Closer
@@ -250,7 +252,7 @@ func (d *Copy) open() (c *running, err error) {
 	if err != nil {
 		return nil, err
 	}
-	events, err := control.OpenLog(c.Events)
+	events, err := server.OpenLog(c.Events)
 	if err != nil {
 		return nil, err
 	}
@@ -259,11 +261,11 @@ func (d *Copy) open() (c *running, err error) {
 	if c.store, _, err = c.openArbiter(); err != nil {
 		return nil, err
 	}
-	c.saver = startSaver(c.store, func(text string) { events.Report(replica.Event{Kind: replica.Trouble, Text: text}) })
+	c.saver = startSaver(c.store, func(text string) { events.Report(replica.Event{Kind: report.Trouble, Text: text}) })
 	c.identify(kind)
 	c.Replica.Report = func(e replica.Event) {
 		events.Report(e)
-		if e.Kind == replica.CloneSent || e.To == ft.Replaying {
+		if e.Kind == report.CloneSent || e.To == ft.Replaying {
 			go c.Engine.ReturnMemory() // the parts of the clone
 		}
 		if e.To == ft.Replaying { // a claim finds the way to the arbiter open
@@ -279,7 +281,7 @@ func (d *Copy) open() (c *running, err error) {
 	archive := feed.NewPort(c.waker.Wake)
 	c.world.Archive, c.closers = archive, append(c.closers, archive)
 	if c.Control != "" {
-		if c.control, err = control.Listen(c.Control, c.waker.Wake, hub.Join); err != nil {
+		if c.control, err = server.Listen(c.Control, c.waker.Wake, hub.Join); err != nil {
 			return nil, err
 		}
 		c.control.OnScreen(viewers.Join)
@@ -374,9 +376,9 @@ func (c *running) switchOn() {
 	name, err := c.SwitchOn()
 	switch {
 	case err != nil:
-		c.Replica.Report(replica.Event{Kind: replica.Trouble, Text: err.Error()})
+		c.Replica.Report(replica.Event{Kind: report.Trouble, Text: err.Error()})
 	case name != "":
-		c.Replica.Report(replica.Event{Kind: replica.Operated, Text: "the VM is powered on and boots " + name})
+		c.Replica.Report(replica.Event{Kind: report.Operated, Text: "the VM is powered on and boots " + name})
 	}
 }
 
@@ -387,10 +389,10 @@ func (c *running) begin() (*machine.Machine, error) {
 		if err == nil {
 			c.agent.SetClock()
 			c.Replica.Resumed = true
-			c.Replica.Report(replica.Event{Kind: replica.Operated, Text: "the VM resumes from the snapshot " + filepath.Base(c.Resume)})
+			c.Replica.Report(replica.Event{Kind: report.Operated, Text: "the VM resumes from the snapshot " + filepath.Base(c.Resume)})
 			return m, nil
 		}
-		c.Replica.Report(replica.Event{Kind: replica.Trouble, Text: fmt.Sprintf("the VM boots, because it can't resume from the snapshot %s: %v", filepath.Base(c.Resume), err)})
+		c.Replica.Report(replica.Event{Kind: report.Trouble, Text: fmt.Sprintf("the VM boots, because it can't resume from the snapshot %s: %v", filepath.Base(c.Resume), err)})
 	}
 	c.switchOn()
 	if err := c.LoadVariables(c.arbiter, c.Disks); err != nil {

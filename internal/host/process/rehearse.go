@@ -112,10 +112,14 @@ func (c *running) rehearse(ctx context.Context) {
 
 // sizeTestFrames gives the test frames and the routed card the MTU of the machine, which a backup learns only from its clone.
 func (c *running) sizeTestFrames(m *machine.Machine) {
-	c.site.SizeRoutedCard(m.Config().Devices)
+	var mtus []uint16
+	for _, d := range m.Config().Devices {
+		mtus = append(mtus, d.MTU)
+	}
+	c.site.SizeRoutedCard(mtus)
 	for _, t := range c.site.TestedTaps() {
-		if devices := m.Config().Devices; t.Slot < len(devices) {
-			t.SetEchoSize(cmp.Or(int(devices[t.Slot].MTU), site.EthernetMTU))
+		if t.Slot < len(mtus) {
+			t.SetEchoSize(cmp.Or(int(mtus[t.Slot]), site.EthernetMTU))
 		}
 	}
 }

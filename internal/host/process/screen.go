@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tandem/internal/core/replica"
-	"tandem/internal/host/control"
+	"tandem/internal/host/control/server"
 	"tandem/internal/host/term"
 	"tandem/internal/machine"
 	"tandem/internal/services/viewer"
@@ -20,12 +20,12 @@ const remindAfter = 20 * time.Second
 
 // offerScreen lets tandem screen reach the screen of a VM without a backup, until stop is called.
 // It returns no Viewers if the machine has no screen.
-func offerScreen(m *machine.Machine, console *term.Terminal, wake func()) (_ replica.Viewers, socket *control.Server, stop func()) {
+func offerScreen(m *machine.Machine, console *term.Terminal, wake func()) (_ replica.Viewers, socket *server.Server, stop func()) {
 	if !m.HasScreen() {
 		return nil, nil, func() {}
 	}
 	hub := viewer.NewHub(wake)
-	socket, err := control.ListenRun(hub.Join, wake)
+	socket, err := server.ListenRun(hub.Join, wake)
 	if err != nil {
 		console.Tell(fmt.Sprintf("tandem: the VM runs, but its screen can't be shown: %v", err))
 		return nil, nil, func() {}

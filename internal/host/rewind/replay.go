@@ -17,7 +17,6 @@ import (
 
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/replay"
-	"tandem/internal/core/replica"
 	"tandem/internal/host/isolated"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -100,7 +99,7 @@ func (r *replayer) begin(last event.Seq) error {
 	var m replay.Machine = r.m
 	switch checkpoints := r.m.Config().Checkpoints; {
 	case checkpoints && r.Goal == ForRecording:
-		return errors.New(replica.NeedsReplay)
+		return errors.New(replay.NotOnKVM)
 	case checkpoints:
 		m = checkpoint.NewStandby(r.m)
 	default:

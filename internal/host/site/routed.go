@@ -11,7 +11,6 @@ import (
 	"tandem/internal/core/world"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
-	"tandem/internal/machine"
 )
 
 // routedCard holds the port of a VM's routed card. A backup opens it at its start, while it still has the rights.
@@ -54,13 +53,13 @@ func (r *routedCard) release() {
 	}
 }
 
-// SizeRoutedCard tells the routed card, if there is one, the MTU that it has among a machine's devices.
-func (s *Site) SizeRoutedCard(devices []machine.Device) {
+// SizeRoutedCard tells the routed card, if there is one, its MTU. mtus has that of the device in each slot, or 0 for the default.
+func (s *Site) SizeRoutedCard(mtus []uint16) {
 	r := &s.routed
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.port != nil && r.slot < len(devices) {
-		r.port.SetMTU(cmp.Or(int(devices[r.slot].MTU), EthernetMTU))
+	if r.port != nil && r.slot < len(mtus) {
+		r.port.SetMTU(cmp.Or(int(mtus[r.slot]), EthernetMTU))
 	}
 }
 

@@ -42,6 +42,12 @@ const (
 	CDROMDevice // not a virtio device, but it takes a slot
 )
 
+// FirmwareVersion is the first machine version in which an x86-64 guest has a UUID and can boot through firmware.
+const FirmwareVersion = 13
+
+// NativeVersion is the first machine version that can run on the host's processors.
+const NativeVersion = 14
+
 // HardwareVersion is the first machine version in which a PC has more than core.Slots slots, and devices for
 // guests without virtio drivers.
 const HardwareVersion = 14

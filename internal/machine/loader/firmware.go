@@ -3,8 +3,9 @@
 package loader
 
 import (
+	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
-	"tandem/internal/machine/x86/pc"
+	"tandem/internal/machine/x86/pc/layout"
 )
 
 // UEFI boots an x86-64 machine through OVMF. The variables are the initial content of its flash memory.
@@ -19,5 +20,5 @@ func BIOS(bios, videoBIOS []byte) (core.Boot, error) {
 
 func pcFirmware(mode core.BootMode, code, data []byte) (core.Boot, error) {
 	b := core.Boot{Mode: mode, Segments: []core.Segment{{Data: code}, {Data: data}}}
-	return b, pc.CheckFirmware(&b, pc.MinFirmwareRAM)
+	return b, layout.CheckFirmware(&b, catalog.MinFirmwareRAM)
 }

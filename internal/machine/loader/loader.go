@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package loader turns the files that a machine starts from, a Linux Image, an
-// ELF program or firmware, into a machine.Boot.
+// ELF program or firmware, into a core.Boot.
 //
 // Where things lie is as on QEMU's virt board: firmware at the start of RAM, a
 // kernel 2 MiB above it, the initrd in the middle of RAM and the device tree at
@@ -19,7 +19,6 @@ import (
 	"slices"
 
 	"tandem/internal/base/unpack"
-	"tandem/internal/machine"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/mem"
 )
@@ -33,20 +32,20 @@ const (
 )
 
 // Kernel boots a Linux Image in S-mode with an optional initrd.
-func Kernel(ram uint64, kernel, initrd []byte) (machine.Boot, error) {
+func Kernel(ram uint64, kernel, initrd []byte) (core.Boot, error) {
 	load, size, err := image(kernel)
 	if err != nil {
-		return machine.Boot{}, err
+		return core.Boot{}, err
 	}
-	b := machine.Boot{Mode: machine.BootKernel, Entry: load}
-	b.Segments = append(b.Segments, machine.Segment{Addr: load, Data: kernel})
+	b := core.Boot{Mode: core.BootKernel, Entry: load}
+	b.Segments = append(b.Segments, core.Segment{Addr: load, Data: kernel})
 	return place(b, ram, load+size, initrd)
 }
 
 // Firmware starts OpenSBI or U-Boot (raw or ELF) in M-mode; kernel is what it
 // goes on to, a Linux Image, U-Boot for S-mode or nothing.
-func Firmware(ram uint64, firmware, kernel, initrd []byte) (machine.Boot, error) {
-	b := machine.Boot{Mode: machine.BootFirmware, Entry: mem.Base}
+func Firmware(ram uint64, firmware, kernel, initrd []byte) (core.Boot, error) {
+	b := core.Boot{Mode: core.BootFirmware, Entry: mem.Base}
 	end := uint64(mem.Base)
 	switch {
 	case len(firmware) == 0:
@@ -65,7 +64,7 @@ func Firmware(ram uint64, firmware, kernel, initrd []byte) (machine.Boot, error)
 		}
 		b.Segments, b.Entry, end = prog.segments, prog.entry, prog.end
 	} else {
-		b.Segments = append(b.Segments, machine.Segment{Addr: mem.Base, Data: firmware})
+		b.Segments = append(b.Segments, core.Segment{Addr: mem.Base, Data: firmware})
 		end += uint64(len(firmware))
 	}
 	if len(kernel) > 0 {
@@ -84,7 +83,7 @@ func Firmware(ram uint64, firmware, kernel, initrd []byte) (machine.Boot, error)
 type NextError struct{ error }
 
 // addNext loads what firmware goes on to.
-func addNext(b *machine.Boot, kernel []byte) (end uint64, err error) {
+func addNext(b *core.Boot, kernel []byte) (end uint64, err error) {
 	if isELF(kernel) {
 		prog, err := program(kernel, elf.EM_RISCV)
 		if err != nil {
@@ -104,14 +103,14 @@ func addNext(b *machine.Boot, kernel []byte) (end uint64, err error) {
 			return 0, err
 		}
 	}
-	b.Segments = append(b.Segments, machine.Segment{Addr: load, Data: kernel})
+	b.Segments = append(b.Segments, core.Segment{Addr: load, Data: kernel})
 	b.Next = load
 	return load + size, nil
 }
 
 // Program is a bare-metal ELF program with the places that tests agree on.
 type Program struct {
-	Boot machine.Boot
+	Boot core.Boot
 	// Signature is begin_signature to end_signature, empty if they are not defined.
 	SignatureBegin, SignatureEnd uint64
 }
@@ -122,14 +121,14 @@ func ELF(ram uint64, file []byte) (Program, error) {
 	if err != nil {
 		return Program{}, err
 	}
-	b := machine.Boot{Mode: machine.BootELF, Entry: prog.entry, Segments: prog.segments,
+	b := core.Boot{Mode: core.BootELF, Entry: prog.entry, Segments: prog.segments,
 		ToHost: prog.symbols["tohost"], FromHost: prog.symbols["fromhost"]}
 	b, err = place(b, ram, prog.end, nil)
 	return Program{b, prog.symbols["begin_signature"], prog.symbols["end_signature"]}, err
 }
 
 // place adds the initrd and chooses where the device tree goes.
-func place(b machine.Boot, ram, end uint64, initrd []byte) (machine.Boot, error) {
+func place(b core.Boot, ram, end uint64, initrd []byte) (core.Boot, error) {
 	top := min(mem.Base+ram, 4<<30)
 	b.DTB = (top - dtbRoom) &^ (mib - 1)
 	if len(initrd) > 0 {
@@ -137,7 +136,7 @@ func place(b machine.Boot, ram, end uint64, initrd []byte) (machine.Boot, error)
 		start := (max(end, middle) + 2*mib - 1) &^ (2*mib - 1)
 		b.InitrdStart, b.InitrdEnd = start, start+uint64(len(initrd))
 		end = b.InitrdEnd
-		b.Segments = append(b.Segments, machine.Segment{Addr: start, Data: initrd})
+		b.Segments = append(b.Segments, core.Segment{Addr: start, Data: initrd})
 	}
 	if end > b.DTB {
 		return b, errMemory(end-mem.Base+dtbRoom, ram)
@@ -150,9 +149,9 @@ func errMemory(need, ram uint64) error {
 }
 
 // overlap reports segments that would overwrite one another.
-func overlap(list []machine.Segment) error {
+func overlap(list []core.Segment) error {
 	list = slices.Clone(list)
-	slices.SortFunc(list, func(a, b machine.Segment) int { return cmp.Compare(a.Addr, b.Addr) })
+	slices.SortFunc(list, func(a, b core.Segment) int { return cmp.Compare(a.Addr, b.Addr) })
 	for i := 1; i < len(list); i++ {
 		if below := list[i-1]; below.Addr+uint64(len(below.Data)) > list[i].Addr {
 			return fmt.Errorf("%d bytes at %#x and %d bytes at %#x overlap: one of the files is linked for another address, or was given with the wrong flag",
@@ -224,7 +223,7 @@ func isImage(b []byte) bool {
 
 // elfProgram is what an ELF file loads.
 type elfProgram struct {
-	segments []machine.Segment
+	segments []core.Segment
 	entry    uint64
 	end      uint64
 	symbols  map[string]uint64
@@ -264,7 +263,7 @@ func program(file []byte, guest elf.Machine) (p elfProgram, err error) {
 		if _, err := io.ReadFull(ph.Open(), data[:ph.Filesz]); err != nil {
 			return p, fmt.Errorf("the ELF file is truncated: its segment at %#x: %w", ph.Paddr, err)
 		}
-		p.segments = append(p.segments, machine.Segment{Addr: ph.Paddr + bias, Data: data})
+		p.segments = append(p.segments, core.Segment{Addr: ph.Paddr + bias, Data: data})
 		p.end = max(p.end, ph.Paddr+bias+ph.Memsz)
 	}
 	if len(p.segments) == 0 {

@@ -11,7 +11,7 @@ import (
 	"tandem/internal/base/unpack"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/mem"
-	"tandem/internal/machine/x86/pc"
+	"tandem/internal/machine/x86/pc/layout"
 )
 
 // The setup header of a bzImage (Linux, Documentation/arch/x86/boot.rst).
@@ -69,7 +69,7 @@ func bzImage(file []byte) (b core.Boot, end uint64, err error) {
 	le := binary.LittleEndian
 	setup := (int(file[setupSectors]) + 1) * sector
 	load, need := le.Uint64(file[setupPreferred:]), uint64(le.Uint32(file[setupInitSize:]))
-	if setup >= len(file) || load < pc.HighMemory || load > 1<<30 || need > 1<<30 {
+	if setup >= len(file) || load < layout.HighMemory || load > 1<<30 || need > 1<<30 {
 		return b, 0, fmt.Errorf("the header of the kernel says %d bytes at %#x: the file is damaged, fetch it again", need, load)
 	}
 	if whole := uint64(setup) + uint64(le.Uint32(file[setupSize:]))*16; whole > uint64(len(file)) {
@@ -78,7 +78,7 @@ func bzImage(file []byte) (b core.Boot, end uint64, err error) {
 	params := make([]byte, setupHeader)
 	copy(params[setupSectors:min(setupMagic+int(file[setupJump]), setupHeader)], file[setupSectors:])
 	b.Entry = load + entry64
-	b.Segments = []core.Segment{{Addr: pc.BootParams, Data: params}, {Addr: load, Data: file[setup:]}}
+	b.Segments = []core.Segment{{Addr: layout.BootParams, Data: params}, {Addr: load, Data: file[setup:]}}
 	return b, load + max(uint64(len(file)-setup), need), nil
 }
 
@@ -115,7 +115,7 @@ func vmlinux(file []byte) (b core.Boot, end uint64, err error) {
 	params := make([]byte, setupHeader)
 	copy(params[setupMagic:], "HdrS")
 	b.Entry = prog.entry
-	b.Segments = append([]core.Segment{{Addr: pc.BootParams, Data: params}}, prog.segments...)
+	b.Segments = append([]core.Segment{{Addr: layout.BootParams, Data: params}}, prog.segments...)
 	return b, prog.end, nil
 }
 

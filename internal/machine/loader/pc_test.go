@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"tandem/internal/machine/core"
-	"tandem/internal/machine/x86/pc"
+	"tandem/internal/machine/x86/pc/layout"
 )
 
 // vmlinuz is a bzImage with one sector of setup and a kernel of n bytes, which wants to be
@@ -44,7 +44,7 @@ func TestPC(t *testing.T) {
 		if b.Entry != 16*mib+0x200 || kernel.Addr != 16*mib || len(kernel.Data) != 100 || kernel.Data[0] != 0x90 {
 			t.Errorf("entry %#x, %d bytes of kernel at %#x", b.Entry, len(kernel.Data), kernel.Addr)
 		}
-		if params.Addr != pc.BootParams || string(params.Data[setupMagic:setupMagic+4]) != "HdrS" || !bytes.Equal(params.Data[:setupSectors], make([]byte, setupSectors)) {
+		if params.Addr != layout.BootParams || string(params.Data[setupMagic:setupMagic+4]) != "HdrS" || !bytes.Equal(params.Data[:setupSectors], make([]byte, setupSectors)) {
 			t.Errorf("boot_params at %#x begin with %x", params.Addr, params.Data[:setupMagic+4])
 		}
 		if b.InitrdStart != c.initrd || b.InitrdEnd != c.initrd+5000 || b.Segments[2].Addr != c.initrd {

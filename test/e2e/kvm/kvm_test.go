@@ -25,7 +25,7 @@ import (
 	"tandem/internal/cli/engines"
 	"tandem/internal/cli/stage"
 	"tandem/internal/cluster"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/host/control"
 	"tandem/internal/host/kvm"
 	"tandem/internal/image"
@@ -93,7 +93,7 @@ func TestKVMFailover(t *testing.T) {
 	p := newKVMReplicas(t, guest, false)
 	t.Log("the guest has booted")
 	for _, e := range p.Copies[0].Events() {
-		if e.Kind == string(replica.UnknownMSR) {
+		if e.Kind == string(report.UnknownMSR) {
 			t.Errorf("Linux boots with a warning: %s", e.Text)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
 	"tandem/internal/core/world"
+	sums "tandem/internal/core/world/checksum"
 	"tandem/internal/machine/event"
 	"tandem/test/sim"
 )
@@ -409,7 +410,7 @@ func (c *cluster) operate() {
 	case "yield":
 		err = on.Yield("the cluster finds this host unfit")
 	case "verify":
-		err = on.Verify(replica.VerifyOptions{Rate: replica.DefaultVerifyRate})
+		err = on.Verify(replica.VerifyOptions{Rate: sums.DefaultVerifyRate})
 	case "CPU share":
 		err = on.SetCPUShare(100 + c.chance().IntN(ft.FullShare-100))
 	case "reset":

@@ -11,6 +11,7 @@ import (
 	"tandem/internal/core/ft"
 	"tandem/internal/core/migrate"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
@@ -347,7 +348,7 @@ func (c *cluster) report(k *copyOf, e replica.Event) {
 		c.reportSeveral(k, e)
 	}
 	switch e.Kind {
-	case replica.StateChanged:
+	case report.StateChanged:
 		c.say("%s: %v → %v: %s", k.p.Name, e.From, e.To, e.Text)
 		c.res.Marks.state(k.Role(), e)
 		k.host.daemon.wake()
@@ -356,15 +357,15 @@ func (c *cluster) report(k *copyOf, e replica.Event) {
 		} else if e.To == ft.Live {
 			k.v.losses++
 		}
-	case replica.FollowerChanged:
+	case report.FollowerChanged:
 		c.say("%s sees %v → %v: %s", k.p.Name, e.From, e.To, e.Text)
-	case replica.WentLive:
+	case report.WentLive:
 		c.res.Failovers++
 		c.say("%s is live in epoch %d after entry %d", k.p.Name, e.Epoch, e.Seq)
-	case replica.BackupDropped:
+	case report.BackupDropped:
 		c.res.Marks.Add("a backup is dropped because it holds its primary back")
 		c.say("%s: %s", k.p.Name, e.Text)
-	case replica.Trouble:
+	case report.Trouble:
 		if contains(e.Text, "moves to the backup's host") {
 			c.res.Marks.Add("a failing disk moves its VM")
 		}

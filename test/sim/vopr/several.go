@@ -7,6 +7,7 @@ import (
 
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -181,15 +182,15 @@ func (c *cluster) reportSeveral(k *copyOf, e replica.Event) {
 		return &copyOf{}
 	}
 	switch {
-	case e.Kind == replica.Diverged:
+	case e.Kind == report.Diverged:
 		c.w.Breach("%s has diverged: %s", k.p.Name, e.Text)
-	case e.Kind == replica.FollowerChanged && e.To == ft.Protected:
+	case e.Kind == report.FollowerChanged && e.To == ft.Protected:
 		find(func(b *copyOf) bool { return contains(e.Text, b.p.Name+":") }).protected = true
-	case e.Kind == replica.FollowerChanged && e.From == ft.Rejoining && e.To == ft.Claiming:
+	case e.Kind == report.FollowerChanged && e.From == ft.Rejoining && e.To == ft.Claiming:
 		c.res.Marks.Add("a winner gave up waiting for a backup")
-	case e.Kind == replica.FollowerChanged && e.From == ft.Claiming && k.Status().State == ft.Protected:
+	case e.Kind == report.FollowerChanged && e.From == ft.Claiming && k.Status().State == ft.Protected:
 		c.res.Marks.Add("one of several backups was dropped")
-	case e.Kind == replica.StateChanged && contains(e.Text, "the new primary can continue from"):
+	case e.Kind == report.StateChanged && contains(e.Text, "the new primary can continue from"):
 		if k.protected && find(func(w *copyOf) bool { return w.p == k.end.Primary() }).protected {
 			c.w.Breach("%s can't follow the winner: %s", k.p.Name, e.Text)
 		}

@@ -45,7 +45,7 @@ type Parts struct {
 
 // Replayer runs the process of a rewind.Job, and knows this host's replicas.
 type Replayer interface {
-	RunReplay(ctx context.Context, cmd *exec.Cmd, t rewind.Task) error
+	RunReplay(ctx context.Context, cmd *exec.Cmd, t processes.Replay) error
 	ReplicaOf(vm string) (processes.Replica, bool)
 }
 
@@ -181,7 +181,7 @@ func (w *reading) job(r *tasks.Run, m archive.Moment) *rewind.Job {
 			default:
 				r.Show(ctx, phaseReplay, "replaying the log")
 			}
-			return w.rw.Table.RunReplay(ctx, cmd, t)
+			return w.rw.Table.RunReplay(ctx, cmd, processes.Replay{Task: t.JSON(), Memory: t.Memory, KVM: t.KVM})
 		}}
 }
 

@@ -44,7 +44,11 @@ type noReplay struct {
 
 func (noReplay) ReplicaOf(string) (processes.Replica, bool) { return processes.Replica{}, false }
 
-func (n noReplay) RunReplay(_ context.Context, cmd *exec.Cmd, t rewind.Task) error {
+func (n noReplay) RunReplay(_ context.Context, cmd *exec.Cmd, replay processes.Replay) error {
+	var t rewind.Task
+	if err := json.Unmarshal([]byte(replay.Task), &t); err != nil {
+		return err
+	}
 	if t.Goal == rewind.ForFiles {
 		err := guestfiles.Serve(cmd.ExtraFiles[len(cmd.ExtraFiles)-1], []*io.SectionReader{io.NewSectionReader(n.disk, 0, n.disk.Size)}, "", t.Greeting)
 		return cmp.Or(err, json.NewEncoder(cmd.Stdout).Encode(rewind.Result{}))

@@ -26,7 +26,7 @@ import (
 	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/bootload"
 	"tandem/internal/image"
-	"tandem/internal/machine"
+	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
 )
 
@@ -215,7 +215,7 @@ func (bf *Finder) findFile(path string, keep bool) (found, error) {
 	if err != nil {
 		return found{}, err
 	}
-	loaded, err := bootload.Load(context.Background(), bootload.Request{Kernel: b, RAM: machine.MaxRAM})
+	loaded, err := bootload.Load(context.Background(), bootload.Request{Kernel: b, RAM: catalog.MaxRAM})
 	if err != nil && !loaded.KernelFailed { // the file may also be firmware or an initrd
 		return found{}, err
 	}
@@ -250,7 +250,7 @@ func (bf *Finder) CheckBootFits(spec client.Spec) (checked bool, err error) {
 	if tooSmall == nil {
 		return true, nil
 	}
-	files.RAM = machine.MaxRAM
+	files.RAM = catalog.MaxRAM
 	if _, err := bootload.Load(context.Background(), files); err != nil { // no size would help
 		return false, nil
 	}

@@ -22,7 +22,7 @@ import (
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/world/checksum"
 	"tandem/internal/host/control"
 )
 
@@ -49,7 +49,7 @@ func checkVerifiable(v client.VM, rate uint64) error {
 	switch {
 	case len(specs.ReplicatedDisks(v.Spec)) == 0:
 		return api.Refuse("%s has no replicated disk, so there are no copies to compare", v.Name)
-	case rate != 0 && (rate < replica.LeastVerifyRate || rate > 1<<40):
+	case rate != 0 && (rate < checksum.LeastVerifyRate || rate > 1<<40):
 		return api.Refuse("a rate of %d bytes a second: choose 64K to 1T", rate)
 	}
 	return nil

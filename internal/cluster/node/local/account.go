@@ -20,7 +20,7 @@ import (
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
-	"tandem/internal/host/kvm"
+	"tandem/internal/host/kvm/kvmdev"
 )
 
 // Account is a user that replicas run as, or nil for the daemon's own. Host.Account is the shared one of --user, from
@@ -190,7 +190,7 @@ func (a *Account) Attributes(group *os.File, spec client.Spec) *syscall.SysProcA
 	}
 	s.Credential = &syscall.Credential{Uid: a.Uid, Gid: a.Gid, Groups: a.groups}
 	if spec.Engine == vmspec.EngineKVM {
-		s.Credential.Groups = slices.Concat(a.groups, kvm.Groups())
+		s.Credential.Groups = slices.Concat(a.groups, kvmdev.Groups())
 	}
 	lend := []uintptr{unix.CAP_SYS_NICE} // host.LeanScheduler
 	if specs.HasTap(spec) {

@@ -9,7 +9,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 	"tandem/internal/host/control"
 	"tandem/internal/host/site"
 )
@@ -20,7 +20,7 @@ func (ex *Executor) FinishDiskMoves(ctx context.Context) {
 	defer ex.table.mu.Unlock()
 	for vm, p := range ex.table.procs {
 		m := p.status.DiskMove
-		if !p.alive || p.status.Role != observe.RolePrimary || m == nil || replica.MovePhase(m.Phase) != replica.BothDisks || p.settling {
+		if !p.alive || p.status.Role != observe.RolePrimary || m == nil || report.MovePhase(m.Phase) != report.BothDisks || p.settling {
 			continue
 		}
 		p.settling = true

@@ -16,7 +16,6 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
-	"tandem/internal/host/rewind"
 )
 
 // startExtra starts a process that executes a guest beside its VM, with the limits of a replica. The caller removes
@@ -39,8 +38,15 @@ func (tb *Table) startExtra(cmd *exec.Cmd, user *local.Account, name string, mem
 	return nil
 }
 
-// RunReplay runs the process of a rewind.Job.
-func (tb *Table) RunReplay(ctx context.Context, cmd *exec.Cmd, t rewind.Task) (err error) {
+// Replay describes the process of a rewind.Job.
+type Replay struct {
+	Task   string // a rewind.Task as JSON
+	Memory uint64 // of the guest, in bytes
+	KVM    bool
+}
+
+// RunReplay runs such a process.
+func (tb *Table) RunReplay(ctx context.Context, cmd *exec.Cmd, t Replay) (err error) {
 	memory, engine := int64(t.Memory), ""
 	if t.KVM {
 		engine = vmspec.EngineKVM
@@ -51,7 +57,7 @@ func (tb *Table) RunReplay(ctx context.Context, cmd *exec.Cmd, t rewind.Task) (e
 	if cmd.Path, err = tb.local.OwnProgram(); err != nil {
 		return err
 	}
-	cmd.Args = []string{tb.local.Executable, "replica", "rewinder", "--task", t.JSON(), "--confine", cmp.Or(tb.local.Confine, "auto")}
+	cmd.Args = []string{tb.local.Executable, "replica", "rewinder", "--task", t.Task, "--confine", cmp.Or(tb.local.Confine, "auto")}
 	name := fmt.Sprintf("replay-%08x", rand.Uint32())
 	if err := tb.startExtra(cmd, tb.local.PrivateAccount(), name, memory+checkpointMemory, engine); err != nil { // that also has room for the largest file
 		return err

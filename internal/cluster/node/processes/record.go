@@ -17,7 +17,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/core/ft"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replay"
 	"tandem/internal/host"
 )
 
@@ -43,7 +43,7 @@ func (tb *Table) RecordingHere(_ context.Context, name string, query url.Values)
 		return nil, err
 	}
 	if p.Status.Checkpoints != nil {
-		return nil, api.Refuse("%s", replica.NeedsReplay)
+		return nil, api.Refuse("%s", replay.NotOnKVM)
 	}
 	memory, err := tb.roomForRecorder(p)
 	if err != nil {

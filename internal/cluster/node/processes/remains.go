@@ -20,7 +20,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/peers"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replay"
 	"tandem/internal/host/control"
 	"tandem/internal/host/tap"
 )
@@ -108,7 +108,7 @@ func (tb *Table) backupHosts(vm string) (hosts []client.Node) {
 
 func readFrames(ctx context.Context, t control.RemainingTap, queues []chan []byte) {
 	for orphan := tap.Adopt(t.FD); orphan != nil && ctx.Err() == nil; time.Sleep(time.Millisecond) {
-		batch := replica.AppendRelayed(nil, t.Slot, orphan.Unicasts(t.VLAN))
+		batch := replay.AppendRelayed(nil, t.Slot, orphan.Unicasts(t.VLAN))
 		if len(batch) == 0 {
 			continue
 		}

@@ -6,12 +6,12 @@ import (
 	"slices"
 
 	"tandem/client"
-	"tandem/internal/core/replica"
+	"tandem/internal/core/replica/report"
 )
 
 // EventKind is a kind of event that the cluster keeps.
 type EventKind struct {
-	Name  replica.EventKind
+	Name  report.EventKind
 	Means string
 }
 
@@ -33,31 +33,31 @@ var DaemonEvents = []EventKind{
 	{KindRepaired, "A tap device or a route had been changed, and the daemon has put it back."},
 	{client.EventOutage, "A host, link, store, switch or bridge has failed."},
 	{client.EventRecovered, "It works again."},
-	{replica.Trouble, "Something has failed, and the text says what."},
+	{report.Trouble, "Something has failed, and the text says what."},
 }
 
 // CopyEvents are the kinds that a daemon takes over from its copies. The others stay in the copy's events.jsonl.
 var CopyEvents = []EventKind{
-	{replica.StateChanged, "A copy has changed its state, for example from Syncing to Protected."},
-	{replica.FollowerChanged, "One of several backups has changed its state."},
-	{replica.WentLive, "A backup has taken over."},
-	{replica.BackupDropped, "The primary has dropped a backup that held it back."},
-	{replica.Diverged, "A copy has differed from the log, and was discarded."},
-	{replica.Restarted, "The VM has booted again, because it has another kernel or its backup had diverged."},
-	{replica.Operated, "A copy has carried out an order, such as changing a disc or moving a disk."},
-	{replica.GuestExit, "The guest has powered off."},
-	{replica.Rebooted, "The guest has rebooted by itself."},
-	{replica.RebootLoop, "The guest keeps rebooting."},
-	{replica.Crashed, "The guest's kernel has panicked, or its watchdog has expired."},
-	{replica.GuestFrozen, "The guest's file systems are still frozen, long after a snapshot."},
-	{replica.UnknownMSR, "The guest has used a model-specific register that its vCPUs lack."},
-	{replica.DiskFailed, "A disk has failed a request, or does not answer."},
-	{replica.ResyncBegan, "A backup's copy of a replicated disk is being brought up to date."},
-	{replica.ResyncEnded, "That copy is up to date."},
-	{replica.VerifyBegan, "A verification of the replicated disks has begun."},
-	{replica.VerifyEnded, "It has ended, and has found no damage."},
-	{replica.DiskDamaged, "It has ended, and has found damage."},
-	{replica.Trouble, "Something has failed in a copy, and the text says what."},
+	{report.StateChanged, "A copy has changed its state, for example from Syncing to Protected."},
+	{report.FollowerChanged, "One of several backups has changed its state."},
+	{report.WentLive, "A backup has taken over."},
+	{report.BackupDropped, "The primary has dropped a backup that held it back."},
+	{report.Diverged, "A copy has differed from the log, and was discarded."},
+	{report.Restarted, "The VM has booted again, because it has another kernel or its backup had diverged."},
+	{report.Operated, "A copy has carried out an order, such as changing a disc or moving a disk."},
+	{report.GuestExit, "The guest has powered off."},
+	{report.Rebooted, "The guest has rebooted by itself."},
+	{report.RebootLoop, "The guest keeps rebooting."},
+	{report.Crashed, "The guest's kernel has panicked, or its watchdog has expired."},
+	{report.GuestFrozen, "The guest's file systems are still frozen, long after a snapshot."},
+	{report.UnknownMSR, "The guest has used a model-specific register that its vCPUs lack."},
+	{report.DiskFailed, "A disk has failed a request, or does not answer."},
+	{report.ResyncBegan, "A backup's copy of a replicated disk is being brought up to date."},
+	{report.ResyncEnded, "That copy is up to date."},
+	{report.VerifyBegan, "A verification of the replicated disks has begun."},
+	{report.VerifyEnded, "It has ended, and has found no damage."},
+	{report.DiskDamaged, "It has ended, and has found damage."},
+	{report.Trouble, "Something has failed in a copy, and the text says what."},
 }
 
 // IsKept reports whether the cluster keeps a copy's events of this kind.

@@ -30,10 +30,10 @@ func (rc *Records) Warn(ctx context.Context, c *etcd.Client, vm string, warnings
 	}
 }
 
-// KindDiverged is replica.Diverged.
+// KindDiverged is report.Diverged.
 const KindDiverged = "diverged"
 
-// The kinds of replica.Crashed, replica.Rebooted and replica.RebootLoop.
+// The kinds of report.Crashed, report.Rebooted and report.RebootLoop.
 const (
 	KindCrash      = "crash"
 	KindRebooted   = "rebooted"

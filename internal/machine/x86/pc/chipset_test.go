@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/state"
@@ -17,6 +18,7 @@ import (
 	"tandem/internal/machine/x86/apic"
 	"tandem/internal/machine/x86/fwcfg"
 	"tandem/internal/machine/x86/hpet"
+	"tandem/internal/machine/x86/pc/layout"
 	"tandem/internal/machine/x86/pci"
 	"tandem/internal/machine/x86/pic"
 	"tandem/internal/machine/x86/pit"
@@ -35,9 +37,9 @@ type chipset struct {
 
 func newChipset(mode core.BootMode) *chipset {
 	c, ram := &chipset{}, 2<<20
-	boot := &core.Boot{Mode: mode, Entry: HighMemory}
+	boot := &core.Boot{Mode: mode, Entry: layout.HighMemory}
 	if mode.PCFirmware() {
-		boot.Segments, ram = []core.Segment{{Data: bytes.Repeat([]byte{0xf4}, 4096)}, {Data: []byte("video")}}, MinFirmwareRAM
+		boot.Segments, ram = []core.Segment{{Data: bytes.Repeat([]byte{0xf4}, 4096)}, {Data: []byte("video")}}, catalog.MinFirmwareRAM
 	}
 	c.Board = New(Config{Processors: 2, Append: new(string), Boot: boot, UUID: [16]byte{1, 2, 3, 4, 15: 16}, BootOrder: []event.DeviceID{0}}, core.Machine{
 		Now: func() event.Ticks { return c.now }, Running: func() bool { return false }, Break: new(bool),
@@ -166,7 +168,7 @@ func TestLegacyDriver(t *testing.T) {
 // A kernel that is started directly finds the ACPI, SMBIOS and MP tables where a BIOS would put them.
 func TestTablesInMemory(t *testing.T) {
 	c := newChipset(core.BootKernel)
-	low := make([]byte, HighMemory)
+	low := make([]byte, layout.HighMemory)
 	c.ram.Read(0, low)
 	le := binary.LittleEndian
 	check := func(signature string, at, length uint32) {
@@ -194,7 +196,7 @@ func TestTablesInMemory(t *testing.T) {
 // Firmware is in memory after each reset, and reads the size of the rest from fw_cfg.
 func TestFirmwareMemory(t *testing.T) {
 	c, code := newChipset(core.BootBIOS), make([]byte, 1)
-	for _, at := range []uint64{highRAM - 16, HighMemory - 16} {
+	for _, at := range []uint64{highRAM - 16, layout.HighMemory - 16} {
 		c.ram.Write(at, []byte{0})
 		if c.PowerOn(); !c.ram.Read(at, code) || code[0] != 0xf4 {
 			t.Errorf("no firmware at %#x", at)
@@ -210,7 +212,7 @@ func TestFirmwareMemory(t *testing.T) {
 	directory := read(0x19, 2048)
 	item := binary.BigEndian.Uint16(directory[bytes.Index(directory, []byte("etc/e820"))-4:])
 	size := binary.LittleEndian.Uint64(read(uint64(item), 20)[8:])
-	if size != MinFirmwareRAM-MaxFirmware-vga.MemorySize || !c.ram.Read(size-1, code) || c.ram.Read(size, code) || c.ram.Read(0xa_0000, code) {
+	if size != catalog.MinFirmwareRAM-layout.MaxFirmware-vga.MemorySize || !c.ram.Read(size-1, code) || c.ram.Read(size, code) || c.ram.Read(0xa_0000, code) {
 		t.Errorf("main memory has %d bytes, or is mapped beyond them", size)
 	}
 }
@@ -291,7 +293,7 @@ func TestELFKernelKeepsItsDevices(t *testing.T) {
 		header := make([]byte, paramsSetupEnd)
 		header[paramsVersion+1] = major
 		b, _ := board(t, Config{})
-		b.cfg.Boot.Segments = []core.Segment{{Addr: BootParams, Data: header}}
+		b.cfg.Boot.Segments = []core.Segment{{Addr: layout.BootParams, Data: header}}
 		b.Plug(core.Slot0, "", rng.New(0, b.ram, b.Line(core.Slot0), nil, rng.Config{}))
 		if id, _ := b.memory.Load(acpi.ECAMBase+1<<15+2, 2); id != want {
 			t.Errorf("boot protocol %d: the device is %#x, want %#x", major, id, want)

@@ -4,50 +4,15 @@ package pc
 
 import (
 	"encoding/binary"
-	"errors"
-	"fmt"
 
-	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
-	"tandem/internal/machine/mem"
 	"tandem/internal/machine/x86/acpi"
 	"tandem/internal/machine/x86/apic"
-	"tandem/internal/machine/x86/flash"
 	"tandem/internal/machine/x86/fwcfg"
+	"tandem/internal/machine/x86/pc/layout"
 	"tandem/internal/machine/x86/smbios"
 	"tandem/internal/machine/x86/vga"
 )
-
-// Sizes that concern machines with firmware. The firmware and the video memory are taken from the
-// machine's RAM.
-const (
-	MaxFirmware    = 4 << 20
-	MinFirmwareRAM = catalog.MinFirmwareRAM
-
-	maxBIOS = 256 << 10 // it must fit between the VGA's window and 1 MiB
-)
-
-// The segments of a core.Boot with firmware.
-const (
-	firmwareCode = 0 // it ends at 4 GiB
-	firmwareData = 1 // UEFI's variables, or the video BIOS
-)
-
-// CheckFirmware refuses firmware that the board cannot start.
-func CheckFirmware(boot *core.Boot, ram uint64) error {
-	if len(boot.Segments) != 2 {
-		return errors.New("the description of the firmware is damaged")
-	}
-	code, data := len(boot.Segments[firmwareCode].Data), len(boot.Segments[firmwareData].Data)
-	switch {
-	case code == 0 || code%mem.PageSize != 0 || code+data > MaxFirmware || boot.Mode == core.BootBIOS && code > maxBIOS ||
-		boot.Mode == core.BootUEFI && data != flash.Size:
-		return fmt.Errorf("firmware of %d and %d bytes does not fit the machine: fetch it again", code, data)
-	case ram < MinFirmwareRAM:
-		return fmt.Errorf("a machine with firmware needs at least %d MiB of memory: give it more", MinFirmwareRAM>>20)
-	}
-	return nil
-}
 
 // addressMap returns how much RAM lies below 4 GiB at most, and where PCI's configuration space and BARs are.
 // Each firmware has its own idea of them.
@@ -63,8 +28,8 @@ func addressMap(mode core.BootMode) (low, ecam uint64, window acpi.Range) {
 
 // addFirmware adds what only machines with firmware have.
 func (b *Board) addFirmware() {
-	size := uint64(len(b.cfg.Boot.Segments[firmwareCode].Data))
-	b.ram.SetAside(MaxFirmware - size) // main memory ends at a round address
+	size := uint64(len(b.cfg.Boot.Segments[layout.FirmwareCode].Data))
+	b.ram.SetAside(layout.MaxFirmware - size) // main memory ends at a round address
 	b.rom = b.ram.SetAside(size)
 	b.rom.Map(highRAM - size)
 	b.video = b.ram.SetAside(vga.MemorySize)
@@ -92,10 +57,10 @@ func (b *Board) AfterTurn() {
 
 // startFirmware loads the firmware and starts the first processor at the reset vector.
 func (b *Board) startFirmware() {
-	code := b.cfg.Boot.Segments[firmwareCode].Data
+	code := b.cfg.Boot.Segments[layout.FirmwareCode].Data
 	b.rom.Write(0, code)
 	if b.cfg.Boot.Mode == core.BootBIOS {
-		b.ram.Write(HighMemory-uint64(len(code)), code)
+		b.ram.Write(layout.HighMemory-uint64(len(code)), code)
 	}
 	b.System.CPUs[0].StartFirmware()
 }
@@ -117,7 +82,7 @@ func (b *Board) firmwareFiles() []fwcfg.File {
 	}
 	if b.cfg.Boot.Mode == core.BootBIOS {
 		b.files = append(b.files, fwcfg.File{Name: "etc/sercon-port", Data: binary.LittleEndian.AppendUint16(nil, acpi.UARTPort)})
-		if video := b.cfg.Boot.Segments[firmwareData].Data; len(video) > 0 {
+		if video := b.cfg.Boot.Segments[layout.FirmwareData].Data; len(video) > 0 {
 			b.files = append(b.files, fwcfg.File{Name: "pci1234,1111.rom", Data: video})
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"tandem/internal/machine/mem"
 	"tandem/internal/machine/state"
 	"tandem/internal/machine/x86/apic"
+	"tandem/internal/machine/x86/pc/layout"
 )
 
 // Native is the board as the host's processors see it. They have their own local APICs, and all other devices are
@@ -54,7 +55,7 @@ func (n *Native) Boots() uint64 { return n.b.boots }
 
 // Start says how the first processor begins. Without a kernel it begins at the reset vector.
 func (n *Native) Start() (s Start, kernel bool) {
-	return Start{RIP: n.entry, RSI: BootParams, CR3: pageTables, GDT: descriptors}, n.entry != 0
+	return Start{RIP: n.entry, RSI: layout.BootParams, CR3: pageTables, GDT: descriptors}, n.entry != 0
 }
 
 // AccessUnknownMSR notes an access to an MSR that the processors lack, and reports whether the access is to succeed.

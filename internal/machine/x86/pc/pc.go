@@ -26,6 +26,7 @@ import (
 	"tandem/internal/machine/x86/cpu"
 	"tandem/internal/machine/x86/flash"
 	"tandem/internal/machine/x86/fwcfg"
+	"tandem/internal/machine/x86/pc/layout"
 	"tandem/internal/machine/x86/pci"
 	"tandem/internal/machine/x86/pm"
 )
@@ -192,7 +193,7 @@ func (b *Board) PowerOn() {
 	s := b.load()
 	b.prepare(s)
 	b.native.powerOn(s.entry)
-	b.System.CPUs[0].Start64(s.entry, BootParams, pageTables)
+	b.System.CPUs[0].Start64(s.entry, layout.BootParams, pageTables)
 }
 
 // State implements core.Board.

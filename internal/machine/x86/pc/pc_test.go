@@ -21,6 +21,7 @@ import (
 	"tandem/internal/machine/virtio/net"
 	"tandem/internal/machine/virtio/rng"
 	"tandem/internal/machine/x86/acpi"
+	"tandem/internal/machine/x86/pc/layout"
 )
 
 // board is one without a machine around it; it notes how the guest ended.
@@ -28,7 +29,7 @@ func board(t *testing.T, cfg Config) (b *Board, ended *string) {
 	t.Helper()
 	ended = new(string)
 	cfg.Processors = max(cfg.Processors, 1)
-	cfg.Boot = &core.Boot{Entry: HighMemory}
+	cfg.Boot = &core.Boot{Entry: layout.HighMemory}
 	if cfg.Append == nil {
 		cfg.Append = new(string)
 	}
@@ -50,7 +51,7 @@ func TestMemoryMap(t *testing.T) {
 				sum += m.size
 			}
 		}
-		if lost := size - sum; lost != HighMemory-lowEnd {
+		if lost := size - sum; lost != layout.HighMemory-lowEnd {
 			t.Errorf("%d MiB: %d bytes are not usable", size>>20, lost)
 		}
 	}
@@ -62,7 +63,7 @@ func TestStart(t *testing.T) {
 	for range 2 {
 		b.PowerOn()
 		p := make([]byte, paramsSize)
-		b.ram.Read(BootParams, p)
+		b.ram.Read(layout.BootParams, p)
 		le := binary.LittleEndian
 		if n := p[paramsEntries]; n != 4 || le.Uint64(p[paramsRSDP:]) != acpi.Tables {
 			t.Errorf("%d places of memory, tables at %#x", n, le.Uint64(p[paramsRSDP:]))
@@ -73,7 +74,7 @@ func TestStart(t *testing.T) {
 		if string(line) != "console=ttyS0 quiet" || string(seed[16:]) != "randomness" || string(p[paramsUnused:paramsUnused+9]) != "own place" {
 			t.Errorf("started with %q and %q", line, seed)
 		}
-		b.ram.Write(BootParams, make([]byte, paramsSize)) // as a guest may
+		b.ram.Write(layout.BootParams, make([]byte, paramsSize)) // as a guest may
 		b.ram.Write(commandLine, make([]byte, 100))
 	}
 	if got := string(words("root=/dev/vda console=hvc0")); got != "root=/dev/vda console=hvc0\x00" {

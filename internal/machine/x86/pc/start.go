@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/machine/x86/acpi"
 	"tandem/internal/machine/x86/cpu"
+	"tandem/internal/machine/x86/pc/layout"
 	"tandem/internal/machine/x86/smbios"
 )
 
@@ -15,8 +16,6 @@ import (
 const (
 	descriptors = cpu.BootGDT
 	pageTables  = 0x9000 // one of level 4, one of level 3, four of level 2
-	// BootParams is struct boot_params, of which the loader writes the kernel's setup header.
-	BootParams  = 0x1_0000
 	commandLine = 0x2_0000
 	seedData    = 0x3_0000
 	lowEnd      = 0x9_f000 // of the RAM there that a system may use
@@ -41,9 +40,6 @@ func pressReset(port uint16, value uint8) []byte {
 		0xf4, // hlt
 	}
 }
-
-// HighMemory is where the RAM begins that systems are loaded to.
-const HighMemory = 0x10_0000
 
 // Fields of struct boot_params, the "zero page" (Linux, Documentation/arch/x86/zero-page.rst
 // and boot.rst).
@@ -87,7 +83,7 @@ func (b *Board) prepare(s started) {
 
 	le := binary.LittleEndian
 	p := make([]byte, paramsSize)
-	m.Read(BootParams+paramsSetup, p[paramsSetup:paramsSetupEnd])
+	m.Read(layout.BootParams+paramsSetup, p[paramsSetup:paramsSetupEnd])
 	le.PutUint64(p[paramsRSDP:], acpi.Tables)
 	le.PutUint16(p[paramsVideo:], 0xffff) // as it is
 	p[paramsLoader] = 0xff                // none that has a number
@@ -112,7 +108,7 @@ func (b *Board) prepare(s started) {
 		le.PutUint32(d[12:], uint32(len(seed)))
 		m.Write(seedData, append(d, seed...))
 	}
-	m.Write(BootParams, p)
+	m.Write(layout.BootParams, p)
 }
 
 // writeTables writes what a BIOS would leave below 1 MiB.
@@ -166,8 +162,8 @@ func (m memory) append(b []byte) []byte {
 func memoryMap(size uint64) []memory {
 	list := []memory{
 		{0, lowEnd, usable},
-		{acpi.Tables, HighMemory - acpi.Tables, reserved},
-		{HighMemory, min(size, lowRAM) - HighMemory, usable},
+		{acpi.Tables, layout.HighMemory - acpi.Tables, reserved},
+		{layout.HighMemory, min(size, lowRAM) - layout.HighMemory, usable},
 		{acpi.ECAMBase, acpi.ECAMSize, reserved},
 	}
 	if size > lowRAM {

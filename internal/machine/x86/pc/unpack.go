@@ -11,6 +11,7 @@ import (
 
 	"tandem/internal/base/unpack"
 	"tandem/internal/machine/core"
+	"tandem/internal/machine/x86/pc/layout"
 )
 
 // A PC's kernel is packed, behind a program that unpacks it, moves it and starts it. That took a sixth of a boot,
@@ -47,7 +48,7 @@ func findPacked(boot *core.Boot) (k packed, err error) {
 	var p, kernel []byte
 	for _, s := range boot.Segments {
 		switch {
-		case s.Addr == BootParams:
+		case s.Addr == layout.BootParams:
 			p = s.Data
 		case holds(s, boot.Entry):
 			kernel = s.Data
@@ -64,7 +65,7 @@ func findPacked(boot *core.Boot) (k packed, err error) {
 	k = packed{payload: kernel[from : from+n], preferred: le.Uint64(p[paramsPreferred:]), need: uint64(le.Uint32(p[paramsInitSize:])),
 		align: uint64(le.Uint32(p[paramsAlignment:])), moves: p[paramsRelocatable] != 0}
 	k.size = uint64(le.Uint32(k.payload[n-sizeLen:]))
-	if k.align < largePage || k.align&(k.align-1) != 0 || k.preferred&(k.align-1) != 0 || k.preferred < HighMemory+largePage ||
+	if k.align < largePage || k.align&(k.align-1) != 0 || k.preferred&(k.align-1) != 0 || k.preferred < layout.HighMemory+largePage ||
 		k.preferred > kernelSpace || k.preferred+k.need > kernelSpace || k.size > k.need {
 		return k, errPacked
 	}

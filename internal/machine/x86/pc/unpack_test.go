@@ -15,6 +15,7 @@ import (
 
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/x86/pc/layout"
 )
 
 const (
@@ -87,7 +88,7 @@ func packedBoot(payload []byte) *core.Boot {
 	le.PutUint64(p[paramsPreferred:], linked)
 	le.PutUint32(p[paramsInitSize:], itsNeed)
 	kernel := append(bytes.Repeat([]byte{0x90}, 0x400), payload...)
-	return &core.Boot{Entry: unpacksAt, Segments: []core.Segment{{Addr: BootParams, Data: p}, {Addr: linked, Data: kernel}}}
+	return &core.Boot{Entry: unpacksAt, Segments: []core.Segment{{Addr: layout.BootParams, Data: p}, {Addr: linked, Data: kernel}}}
 }
 
 // starts switches a board on, twice, and returns it with the address at which it starts.
@@ -143,7 +144,7 @@ func TestUnpacked(t *testing.T) {
 			if !bytes.Equal(first[16:], make([]byte, 0x1400-16)) || !bytes.Equal(second[16:], make([]byte, 0x4000-16)) {
 				t.Errorf("%s: there is more than the kernel's segments", name)
 			}
-			if flagged := b.bytes(BootParams+paramsFlags, 1)[0]&flagMoved != 0; flagged != (c.up != 0) {
+			if flagged := b.bytes(layout.BootParams+paramsFlags, 1)[0]&flagMoved != 0; flagged != (c.up != 0) {
 				t.Errorf("%s: the kernel is told %v of chance", name, flagged)
 			}
 		}

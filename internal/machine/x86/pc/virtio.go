@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/virtio"
+	"tandem/internal/machine/x86/pc/layout"
 	"tandem/internal/machine/x86/pci"
 )
 
@@ -61,7 +62,7 @@ func (b *Board) plugVirtio(p core.Place, d virtioDevice) {
 // change both.
 func (b *Board) bootsELF() bool {
 	return slices.ContainsFunc(b.cfg.Boot.Segments, func(s core.Segment) bool {
-		return s.Addr == BootParams && len(s.Data) > paramsVersion+1 && s.Data[paramsVersion+1] == 0
+		return s.Addr == layout.BootParams && len(s.Data) > paramsVersion+1 && s.Data[paramsVersion+1] == 0
 	})
 }
 

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package control
+package server
 
 import (
 	"context"
 
 	"tandem/internal/host/agent"
+	"tandem/internal/host/control"
 )
 
 // UseAgent lets commands and the status use the guest agent. With freeze, it freezes the file systems for a snapshot.
@@ -15,11 +16,11 @@ func (s *Server) UseAgent(a *agent.Client, freeze bool) {
 }
 
 // awaitWithAgent is await, for which the guest agent prepares the guest, or which it makes unnecessary.
-func (s *Server) awaitWithAgent(ctx context.Context, name Command, c *command) (err error) {
+func (s *Server) awaitWithAgent(ctx context.Context, name control.Command, c *command) (err error) {
 	switch a := s.agent.Load(); {
-	case a != nil && name == CmdShutdown && a.Shutdown() == nil:
+	case a != nil && name == control.CmdShutdown && a.Shutdown() == nil:
 		return nil
-	case a != nil && name == CmdSnapshot && s.freezes.Load():
+	case a != nil && name == control.CmdSnapshot && s.freezes.Load():
 		a.WhileFrozen(func() { err = s.await(ctx, c) })
 		return err
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package control
+package server
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
 	"tandem/internal/core/world"
+	"tandem/internal/host/control"
 	"tandem/internal/machine"
 	"tandem/internal/machine/machinetest"
 	"tandem/test/sim"
@@ -20,7 +21,7 @@ import (
 // runs on a goroutine of its own.
 type pair struct {
 	a, b   *replica.Replica
-	client *Client
+	client *control.Client
 	server *Server
 	killed chan struct{} // test-failover did
 }
@@ -54,7 +55,7 @@ func newPair(t *testing.T, backup bool) *pair {
 		t.Fatal(err)
 	}
 	p.server.kill = func() { p.killed <- struct{}{} }
-	p.client = NewClient(path)
+	p.client = control.NewClient(path)
 	pa.Turn = func() (world.Time, bool) {
 		p.server.Serve(p.a)
 		defer p.server.Settle(p.a)
@@ -93,7 +94,7 @@ func newPair(t *testing.T, backup bool) *pair {
 // refuses expects a command to be refused for a reason.
 func refuses(t *testing.T, err error, why string) {
 	t.Helper()
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), why) {
+	if !errors.Is(err, control.ErrRefused) || !strings.Contains(err.Error(), why) {
 		t.Errorf("%v, which is not for %q", err, why)
 	}
 }

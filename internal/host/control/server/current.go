@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package control
+package server
 
 import (
 	"time"
 
 	"tandem/internal/core/replica"
+	"tandem/internal/host/control"
 )
 
 // Only the replica's loop can take the status, and that interrupts the guest. So it is taken when somebody asks.
@@ -16,7 +17,7 @@ const (
 )
 
 // current returns the status.
-func (s *Server) current() Status {
+func (s *Server) current() control.Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended || time.Since(s.taken) < freshFor {
