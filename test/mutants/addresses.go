@@ -4,15 +4,15 @@ package main
 
 // ofAddresses are the bugs in the agents of routed addresses, and in the commands that handle such an address.
 var ofAddresses = []mutant{
-	{"addresses: a call continues on a server that has lost the primary", "internal/cluster/node/addresses/keeper.go",
+	{"addresses: a call continues on a server that has lost the primary", "internal/cluster/node/addresses/controller.go",
 		"== arrival.End {\n\t\t\tw.endCall()", "== arrival.End {\n\t\t\t_ = w", "./test/routed", "TestHangingCall", ""},
-	{"addresses: a call continues although its agent was replaced", "internal/cluster/node/addresses/keeper.go",
+	{"addresses: a call continues although its agent was replaced", "internal/cluster/node/addresses/controller.go",
 		"case arrival.End:\n\t\tw.endCall()", "case arrival.End:", "./test/routed", "TestHangingCall", ""},
 	{"addresses: silence after a proof never leads to a call", "internal/cluster/arrival/arrival.go",
 		"s.IsSettled() && now-st.Away > lateTime", "s.IsSettled()", "./test/routed", "TestLateCall", ""},
 	{"addresses: a direct packet is a proof while others are forwarded", "internal/cluster/arrival/arrival.go",
 		" && s.Forwarded > overlapTime", "", "./internal/cluster/arrival", "TestArrival", ""},
-	{"addresses: a new daemon without a quorum knows no agent", "internal/cluster/node/addresses/keeper.go",
+	{"addresses: a new daemon without a quorum knows no agent", "internal/cluster/node/addresses/controller.go",
 		"k.records.Last()", "k.records.Newest()", "./test/routed", "TestWithoutQuorum", ""},
 	{"addresses: the address stays on the server's interface", "internal/cluster/node/addresses/calls.go",
 		"k.dropLocal(of.Address)", "", "./test/routed", "TestAddressFollows", ""},

@@ -275,19 +275,6 @@ func ParseCA(b []byte) (*CA, error) {
 	return &CA{CertPEM: encode(certBlock, pair.Certificate[0]), KeyPEM: encode(keyBlock, der), cert: pair.Leaf, key: key}, err
 }
 
-// LoadCA reads a CA, to issue certificates.
-func LoadCA(dir string) (*CA, error) {
-	p, err := loadPair(ours(dir, caName), "copy it from where the VM was created")
-	if err != nil {
-		return nil, err
-	}
-	key, ok := p.tls.PrivateKey.(*ecdsa.PrivateKey)
-	if !ok || !p.leaf.IsCA {
-		return nil, fmt.Errorf("%s is not a tandem CA; give the directory that the VM's CA was saved to", ours(dir, caName).cert)
-	}
-	return &CA{CertPEM: p.cert, KeyPEM: p.key, cert: p.leaf, key: key}, nil
-}
-
 // Load reads what a replica needs: its certificate and the pool of its peers. It
 // makes sure that the one is of the other.
 func Load(dir, name string) (tls.Certificate, *x509.CertPool, error) {

@@ -3,8 +3,10 @@
 package certs
 
 import (
+	"crypto/ecdsa"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -214,4 +216,17 @@ func TestSuccession(t *testing.T) {
 			t.Errorf("good for %v, want an hour", left)
 		}
 	}
+}
+
+// LoadCA reads a CA, to issue certificates.
+func LoadCA(dir string) (*CA, error) {
+	p, err := loadPair(ours(dir, caName), "copy it from where the VM was created")
+	if err != nil {
+		return nil, err
+	}
+	key, ok := p.tls.PrivateKey.(*ecdsa.PrivateKey)
+	if !ok || !p.leaf.IsCA {
+		return nil, fmt.Errorf("%s is not a tandem CA; give the directory that the VM's CA was saved to", ours(dir, caName).cert)
+	}
+	return &CA{CertPEM: p.cert, KeyPEM: p.key, cert: p.leaf, key: key}, nil
 }

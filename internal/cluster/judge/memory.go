@@ -23,8 +23,8 @@ const (
 	keptAddresses, keptNeighbours, keptSegments = 4, 2, 32
 )
 
-// Keeper returns the host that stores a VM's proof: that of its primary, if its daemon does that.
-func (y Survey) Keeper(vm string) string {
+// ProofHost returns the host that stores a VM's proof: that of its primary, if its daemon does that.
+func (y Survey) ProofHost(vm string) string {
 	for _, host := range append([]string{y.snapshot.Claims[vm].Node}, slices.Sorted(maps.Keys(y.reports))...) {
 		if r := y.reports[host]; r != nil && r.Proves {
 			return host

@@ -101,7 +101,7 @@ type Node struct {
 	planner   *planner.Planner
 	reporter  *status.Reporter
 	sampler   *samples.Sampler
-	outages   *report.Keeper
+	outages   *report.Recorder
 	relay     *relay.Relay
 	keys      *member.Keys
 	admitter  *member.Admitter
@@ -122,12 +122,12 @@ type Node struct {
 	rewinder  *archives.Rewinder
 	hosts     *hosts.Hosts
 	rescuer   *rescue.Rescuer
-	ties      *ties.Keeper
+	ties      *ties.Controller
 	fences    *fencing.Devices
-	addresses *addresses.Keeper
+	addresses *addresses.Controller
 	agents    *addresses.Agents
 	gate      *access.Gate
-	trail     *auditing.Keeper
+	trail     *auditing.Trail
 	notifier  *notifications.Notifier
 	power     *power.Manager
 	hub       *api.Hub
@@ -172,7 +172,7 @@ func New(opt local.Options) (*Node, error) {
 	n.member = member.NewMember(member.Parts{Local: lh, Records: rc, Peers: ps, Keys: n.keys, Admitter: n.admitter, Rotation: n.rotation, Table: n.table, Health: n.health, Keyring: ring,
 		OnEvent: func(vm string, e client.Event) { n.hub.Publish("event", client.VMEvent{VM: vm, Event: e}) }})
 	n.reporter = status.NewReporter(rc, n.planner, n.table, n.health, n.hub)
-	n.outages = report.NewKeeper(report.Parts{Local: lh, Records: rc, Peers: ps, Health: n.health, Table: n.table, Evidence: n.evidence})
+	n.outages = report.NewRecorder(report.Parts{Local: lh, Records: rc, Peers: ps, Health: n.health, Table: n.table, Evidence: n.evidence})
 	rc.Recorded = n.outages.NoteEvent
 	n.sampler = samples.NewSampler(lh, rc, ps, n.table, n.health, n.hub, n.outages)
 	n.relay = relay.NewRelay(lh, rc, ps, n.table, n.reporter)
@@ -198,14 +198,14 @@ func New(opt local.Options) (*Node, error) {
 	n.rescuer = &rescue.Rescuer{Local: lh, Records: rc, Member: n.member, Hosts: n.hosts, Storage: n.storage, Drives: n.drives, Table: n.table, Health: n.health}
 	n.reporter.Advise = n.rescuer.Advise
 	n.fences = fencing.NewDevices(lh, rc, ps, n.tasks)
-	n.ties = ties.NewKeeper(ties.Parts{Local: lh, Records: rc, Peers: ps, Table: n.table, Health: n.health, Devices: n.fences, ContinueWithout: n.member.ContinueWithout,
+	n.ties = ties.NewController(ties.Parts{Local: lh, Records: rc, Peers: ps, Table: n.table, Health: n.health, Devices: n.fences, ContinueWithout: n.member.ContinueWithout,
 		SurvivingClaims: n.member.SurvivingClaims})
 	n.rescuer.IsBehind = n.ties.IsBehind
 	n.table.PrepareHandover, n.table.IsFencing = n.ties.PrepareHandover, n.ties.IsFencing
-	n.addresses = addresses.NewKeeper(lh, rc, n.table)
-	n.agents = &addresses.Agents{Records: rc, Peers: ps, Keeper: n.addresses}
+	n.addresses = addresses.NewController(lh, rc, n.table)
+	n.agents = &addresses.Agents{Records: rc, Peers: ps, Controller: n.addresses}
 	n.gate = access.NewGate(lh, rc, ps)
-	n.trail = auditing.NewKeeper(lh, rc, ps)
+	n.trail = auditing.NewTrail(lh, rc, ps)
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
 	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay, n.tasks)
 	return n, nil

@@ -21,13 +21,3 @@ func (a Arch) String() string {
 	}
 	return fmt.Sprintf("architecture %d", uint8(a))
 }
-
-// ParseArch finds an architecture by its name.
-func ParseArch(name string) (Arch, error) {
-	for i, n := range Arches {
-		if n == name {
-			return Arch(i), nil
-		}
-	}
-	return 0, fmt.Errorf("the architecture %q is not supported: choose riscv64 or amd64", name)
-}

@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 
@@ -56,11 +57,11 @@ func Guest(t testing.TB) core.Arch {
 	if name == "" {
 		return core.RISCV64
 	}
-	arch, err := core.ParseArch(name)
-	if err != nil {
-		t.Fatal(err)
+	arch := slices.Index(core.Arches[:], name)
+	if arch < 0 {
+		t.Fatalf("TANDEM_TEST_GUEST=%s: choose one of %v", name, core.Arches)
 	}
-	return arch
+	return core.Arch(arch)
 }
 
 // levels is how many levels of page tables a guest gets by its architecture.

@@ -633,3 +633,13 @@ func fakeResolver(u net.PacketConn, l net.Listener) {
 		u.WriteTo(g.resolve("udp", b[:n]), from)
 	}
 }
+
+// Addrs are the host addresses of the forwards, in the order of the Config.
+func (s *Server) Addrs() []net.Addr { return s.gateway.addrs() }
+
+// Ports describes the open ports; the first is the gateway.
+func (s *Server) Ports() []vswitch.Info {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sw.Ports()
+}

@@ -86,16 +86,6 @@ func NewServer(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Addrs are the host addresses of the forwards, in the order of the Config.
-func (s *Server) Addrs() []net.Addr { return s.gateway.addrs() }
-
-// Ports describes the open ports; the first is the gateway.
-func (s *Server) Ports() []vswitch.Info {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.sw.Ports()
-}
-
 // Serve accepts ports on l until ctx ends, then closes everything.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer s.Close()

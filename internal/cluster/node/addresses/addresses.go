@@ -28,9 +28,9 @@ import (
 
 // Agents serves the requests about address agents.
 type Agents struct {
-	Records *records.Records
-	Peers   *peers.Peers
-	Keeper  *Keeper
+	Records    *records.Records
+	Peers      *peers.Peers
+	Controller *Controller
 }
 
 // List describes all routed addresses, and the agents that are left of earlier ones.
@@ -209,7 +209,7 @@ func (as *Agents) TestHere(ctx context.Context, vm string) ([]client.AddressTest
 	var running sync.WaitGroup
 	for at, a := range s.AgentsOf(v) {
 		running.Go(func() {
-			list[at] = client.AddressTest{Address: a.Public.Address, Server: as.Records.Self(), Trouble: as.Keeper.rehearse(ctx, vm, a)}
+			list[at] = client.AddressTest{Address: a.Public.Address, Server: as.Records.Self(), Trouble: as.Controller.rehearse(ctx, vm, a)}
 		})
 	}
 	running.Wait()

@@ -19,7 +19,7 @@ import (
 const loudCalls = 8
 
 // beginCall runs the agent that brings an address here. k.mu is held.
-func (k *Keeper) beginCall(daemon context.Context, w *watch, of client.RoutedAddress, agent registry.AddressAgent) {
+func (k *Controller) beginCall(daemon context.Context, w *watch, of client.RoutedAddress, agent registry.AddressAgent) {
 	ctx, end := context.WithCancel(daemon)
 	w.endCall = end
 	self, loud := k.records.Self(), w.State.Calls < loudCalls
@@ -50,13 +50,13 @@ func (k *Keeper) beginCall(daemon context.Context, w *watch, of client.RoutedAdd
 }
 
 // dropLocal takes back what some agents do after the move. A server with the guest's address would send its checks to itself.
-func (k *Keeper) dropLocal(address netip.Addr) {
+func (k *Controller) dropLocal(address netip.Addr) {
 	if err := k.local.System.DropAddress(address); err != nil {
 		k.local.Log.Warn("the address of a routed card may be left on an interface of this server: remove it with ip address del", "address", address, "err", err)
 	}
 }
 
-func (k *Keeper) run(ctx context.Context, vm string, agent registry.AddressAgent, action ocf.Action, limit time.Duration) error {
+func (k *Controller) run(ctx context.Context, vm string, agent registry.AddressAgent, action ocf.Action, limit time.Duration) error {
 	whole, err := agent.Open(k.local.OpenSecret)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ const (
 )
 
 // rehearseIfDue begins a rehearsal on a backup's server. k.mu is held.
-func (k *Keeper) rehearseIfDue(ctx context.Context, w *watch, vm string, agent registry.AddressAgent) {
+func (k *Controller) rehearseIfDue(ctx context.Context, w *watch, vm string, agent registry.AddressAgent) {
 	last, wait := w.rehearsal, rehearseEvery
 	if last.trouble != "" {
 		wait = rehearseAgain
@@ -104,7 +104,7 @@ func (k *Keeper) rehearseIfDue(ctx context.Context, w *watch, vm string, agent r
 }
 
 // rehearse runs the harmless action, notes the outcome for the status, and returns what is wrong.
-func (k *Keeper) rehearse(ctx context.Context, vm string, agent registry.AddressAgent) (trouble string) {
+func (k *Controller) rehearse(ctx context.Context, vm string, agent registry.AddressAgent) (trouble string) {
 	defer k.Due.Raise()
 	if err := k.run(ctx, vm, agent, ocf.Validate, rehearsalTime); err != nil {
 		trouble = err.Error()

@@ -23,8 +23,8 @@ import (
 	"tandem/internal/cluster/node/records"
 )
 
-// Keeper keeps this machine's copy of the trail.
-type Keeper struct {
+// Trail keeps this machine's copy of the trail.
+type Trail struct {
 	Noted, Saved controller.Signal
 
 	local   *local.Host
@@ -41,14 +41,14 @@ type remoteCopy struct {
 	sizes audit.Sizes // nil if it has to be asked
 }
 
-// NewKeeper connects a Keeper to the parts that it uses.
-func NewKeeper(lh *local.Host, rc *records.Records, ps *peers.Peers) *Keeper {
+// NewTrail connects a Trail to the parts that it uses.
+func NewTrail(lh *local.Host, rc *records.Records, ps *peers.Peers) *Trail {
 	store := audit.NewStore(filepath.Join(lh.State, "audit"))
-	return &Keeper{local: lh, records: rc, peers: ps, store: store, writer: audit.NewWriter(store), copies: map[string]*remoteCopy{}}
+	return &Trail{local: lh, records: rc, peers: ps, store: store, writer: audit.NewWriter(store), copies: map[string]*remoteCopy{}}
 }
 
 // Note records a request, and logs it.
-func (k *Keeper) Note(e client.AuditEntry) {
+func (k *Trail) Note(e client.AuditEntry) {
 	if e.Host = k.records.Self(); k.writer.Note(e) {
 		k.Noted.Raise()
 		k.local.Log.Info("audit", "kind", e.Kind, "by", e.By, "from", e.From, "request", e.Request, "status", e.Status)
@@ -56,13 +56,13 @@ func (k *Keeper) Note(e client.AuditEntry) {
 }
 
 // Save writes the new entries to this machine's drive.
-func (k *Keeper) Save(context.Context) error {
+func (k *Trail) Save(context.Context) error {
 	defer k.Saved.Raise()
 	return k.writer.Save()
 }
 
 // List answers GET /v1/audit.
-func (k *Keeper) List(_ context.Context, query url.Values) ([]client.AuditEntry, error) {
+func (k *Trail) List(_ context.Context, query url.Values) ([]client.AuditEntry, error) {
 	if set := k.records.Settings(); set != nil && set.Witness {
 		return nil, api.Refuse("a witness has no copy of the audit trail: run this on a server")
 	}
@@ -74,15 +74,15 @@ func (k *Keeper) List(_ context.Context, query url.Values) ([]client.AuditEntry,
 }
 
 // Sizes tells another machine what this one has.
-func (k *Keeper) Sizes(context.Context) (audit.Sizes, error) { return k.store.Sizes() }
+func (k *Trail) Sizes(context.Context) (audit.Sizes, error) { return k.store.Sizes() }
 
 // Receive takes a piece from another machine.
-func (k *Keeper) Receive(_ context.Context, p audit.Piece) (struct{}, error) {
+func (k *Trail) Receive(_ context.Context, p audit.Piece) (struct{}, error) {
 	return struct{}{}, k.store.Add(p)
 }
 
 // Spread sends each other server what it lacks. It makes no request while they are known to have everything.
-func (k *Keeper) Spread(ctx context.Context) error {
+func (k *Trail) Spread(ctx context.Context) error {
 	own, err := k.store.Sizes()
 	if len(own) == 0 {
 		return err
@@ -110,7 +110,7 @@ func (k *Keeper) Spread(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (k *Keeper) send(ctx context.Context, server client.Node, own audit.Sizes, known *remoteCopy) error {
+func (k *Trail) send(ctx context.Context, server client.Node, own audit.Sizes, known *remoteCopy) error {
 	by := k.peers.PeerClient(server, peers.OrderTime)
 	defer by.CloseIdleConnections()
 	if known.sizes == nil {

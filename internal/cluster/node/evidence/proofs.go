@@ -21,7 +21,7 @@ import (
 func (ec *Collector) KeepProofs(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
 	y := judge.SurveyOf(s, now)
 	for _, v := range s.VMs {
-		if y.Keeper(v.Name) != ec.records.Self() || !v.Power || observe.InstanceOf(s, v).Primary.State != cluster.Running {
+		if y.ProofHost(v.Name) != ec.records.Self() || !v.Power || observe.InstanceOf(s, v).Primary.State != cluster.Running {
 			continue
 		}
 		if p, changed := y.Remember(v); changed {

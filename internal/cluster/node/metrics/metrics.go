@@ -108,11 +108,11 @@ type Collector struct {
 	records *records.Records
 	health  *health.Monitor
 	table   *processes.Table
-	outages *report.Keeper
+	outages *report.Recorder
 }
 
 // NewCollector connects a Collector to the parts that it reads.
-func NewCollector(rc *records.Records, hm *health.Monitor, table *processes.Table, outages *report.Keeper) Collector {
+func NewCollector(rc *records.Records, hm *health.Monitor, table *processes.Table, outages *report.Recorder) Collector {
 	return Collector{rc, hm, table, outages}
 }
 

@@ -17,7 +17,7 @@ import (
 const listedInMessage = 10
 
 // NewReports returns the pass that writes last month's report for the targets that want it. The first machine to store it wins.
-func (nt *Notifier) NewReports(outages *report.Keeper) func(context.Context, *etcd.Client) error {
+func (nt *Notifier) NewReports(outages *report.Recorder) func(context.Context, *etcd.Client) error {
 	return func(ctx context.Context, c *etcd.Client) error {
 		if !outages.KnowsTime() { // a month in the future would count as reported
 			return nil

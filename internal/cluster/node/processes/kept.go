@@ -23,14 +23,14 @@ import (
 // keepTime is how long the memory of a copy that has ended waits for the next backup on this host.
 const keepTime = 15 * time.Minute
 
-// keeper is a process that only sleeps, with that memory as its standard input. So the memory survives a restart or an
+// memoryHolder is a process that only sleeps, with that memory as its standard input. So the memory survives a restart or an
 // upgrade of the daemon, and is freed in time even if no daemon comes back.
-type keeper struct {
+type memoryHolder struct {
 	PID   int    `json:"pid"`
 	Start uint64 `json:"start"` // see process.Start
 }
 
-// keepMemory hands the memory of a process that has just ended to a keeper.
+// keepMemory hands the memory of a process that has just ended to a holder.
 func (tb *Table) keepMemory(p *process) {
 	memory := p.remains.memory
 	if memory == nil {
@@ -41,7 +41,7 @@ func (tb *Table) keepMemory(p *process) {
 		return
 	}
 	var err error
-	if p.Keeper, err = startKeeper(memory); err == nil {
+	if p.Holder, err = startHolder(memory); err == nil {
 		err = local.SaveJSON(p.note(processFile), p)
 	}
 	if err != nil {
@@ -49,32 +49,32 @@ func (tb *Table) keepMemory(p *process) {
 	}
 }
 
-func startKeeper(memory *os.File) (keeper, error) {
+func startHolder(memory *os.File) (memoryHolder, error) {
 	if _, err := unix.FcntlInt(memory.Fd(), unix.F_GET_SEALS, 0); err != nil {
-		return keeper{}, fmt.Errorf("the copy's descriptor is not one of memory: %w", err)
+		return memoryHolder{}, fmt.Errorf("the copy's descriptor is not one of memory: %w", err)
 	}
 	if name, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", memory.Fd())); !strings.HasPrefix(name, "/memfd:") { // open must not lend a copy the daemon's rights
-		return keeper{}, errors.New("the copy's descriptor is that of a file")
+		return memoryHolder{}, errors.New("the copy's descriptor is that of a file")
 	}
 	cmd := exec.Command("sleep", fmt.Sprint(keepTime.Seconds()))
 	cmd.Stdin, cmd.Dir, cmd.SysProcAttr = memory, "/", &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
-		return keeper{}, err
+		return memoryHolder{}, err
 	}
-	k := keeper{PID: cmd.Process.Pid}
+	k := memoryHolder{PID: cmd.Process.Pid}
 	k.Start, _ = (system.Linux{}).StartTime(k.PID)
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", k.PID), []byte("1000"), 0) // a host that runs out of memory ends it first
 	go func() { _ = cmd.Wait() }()
 	return k, nil
 }
 
-func (k keeper) exists() bool {
+func (k memoryHolder) exists() bool {
 	start, is := (system.Linux{}).StartTime(k.PID)
 	return is && start == k.Start
 }
 
 // open returns the memory, or nil if it is gone.
-func (k keeper) open() *os.File {
+func (k memoryHolder) open() *os.File {
 	if !k.exists() {
 		return nil
 	}
@@ -82,7 +82,7 @@ func (k keeper) open() *os.File {
 	return memory
 }
 
-func (k keeper) end() {
+func (k memoryHolder) end() {
 	if k.exists() {
 		_ = syscall.Kill(k.PID, syscall.SIGKILL)
 	}
@@ -91,11 +91,11 @@ func (k keeper) end() {
 // freeKept frees the memory that no backup will use, or that this host has promised to other copies.
 func (tb *Table) freeKept(s *registry.Snapshot, free int64) {
 	for vm, p := range tb.procs {
-		if !p.Keeper.exists() {
+		if !p.Holder.exists() {
 			continue
 		}
 		if v, _ := s.VM(vm); !v.Power || !v.FT || p.outlived(s) || s.States[vm].Memory > free {
-			p.Keeper.end()
+			p.Holder.end()
 			continue
 		}
 		free -= s.States[vm].Memory
@@ -109,10 +109,10 @@ func (tb *Table) succeed(next *process) (memory *os.File) {
 		return nil
 	}
 	if next.Role == observe.RoleBackup && next.Made.Equal(last.Made) {
-		memory = last.Keeper.open()
-		next.remains.memory = last.Keeper.open() // it is kept again if the clone breaks off
+		memory = last.Holder.open()
+		next.remains.memory = last.Holder.open() // it is kept again if the clone breaks off
 	}
-	last.Keeper.end()
+	last.Holder.end()
 	last.remains.release()
 	return memory
 }

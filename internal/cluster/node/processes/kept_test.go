@@ -39,7 +39,7 @@ func endCopy(t *testing.T, tb *Table, p *process) {
 		t.Fatal(err)
 	}
 	tb.keepMemory(p)
-	t.Cleanup(p.Keeper.end)
+	t.Cleanup(p.Holder.end)
 }
 
 func tableWithKept(t *testing.T) *Table {
@@ -52,7 +52,7 @@ func tableWithKept(t *testing.T) *Table {
 	}
 	tb := tableIn(t.TempDir())
 	endCopy(t, tb, &process{VM: "db", Made: keptMade, remains: remains{memory: os.NewFile(uintptr(fd), "guest")}})
-	if !tb.procs["db"].Keeper.exists() {
+	if !tb.procs["db"].Holder.exists() {
 		t.Fatal("nothing keeps the memory")
 	}
 	return tb
@@ -64,7 +64,7 @@ func isKeptMemory(f *os.File) bool {
 	return string(b) == keptContent
 }
 
-func endsWithin(k keeper, patience time.Duration) bool {
+func endsWithin(k memoryHolder, patience time.Duration) bool {
 	for end := time.Now().Add(patience); k.exists() && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
@@ -76,9 +76,9 @@ func TestKeptMemorySurvives(t *testing.T) {
 	tb := tableWithKept(t)
 	for attempt := range 2 {
 		tb = tableIn(tb.local.Run)
-		k, next := tb.procs["db"].Keeper, &process{VM: "db", Made: keptMade, Role: observe.RoleBackup}
+		k, next := tb.procs["db"].Holder, &process{VM: "db", Made: keptMade, Role: observe.RoleBackup}
 		if !isKeptMemory(tb.succeed(next)) || !endsWithin(k, time.Minute) {
-			t.Fatalf("backup %d does not get the memory, or its keeper stays", attempt)
+			t.Fatalf("backup %d does not get the memory, or its holder stays", attempt)
 		}
 		endCopy(t, tb, next)
 	}
@@ -88,7 +88,7 @@ func TestKeptMemorySurvives(t *testing.T) {
 func TestKeptMemoryIsForBackups(t *testing.T) {
 	for _, next := range []*process{{VM: "db", Made: keptMade, Role: observe.RolePrimary}, {VM: "db", Made: keptMade.Add(1), Role: observe.RoleBackup}} {
 		tb := tableWithKept(t)
-		if tb.succeed(next) != nil || !endsWithin(tb.procs["db"].Keeper, time.Minute) {
+		if tb.succeed(next) != nil || !endsWithin(tb.procs["db"].Holder, time.Minute) {
 			t.Errorf("a %s of %v gets the memory, or leaves it kept", next.Role, next.Made)
 		}
 	}
@@ -114,7 +114,7 @@ func TestFreeKept(t *testing.T) {
 		if c.stays {
 			patience = 100 * time.Millisecond
 		}
-		if endsWithin(tb.procs["db"].Keeper, patience) == c.stays {
+		if endsWithin(tb.procs["db"].Holder, patience) == c.stays {
 			t.Errorf("%s: the memory stays: %v", name, !c.stays)
 		}
 	}

@@ -60,8 +60,8 @@ type process struct {
 	Watched bool `json:"watched,omitempty"`
 	// ShutdownAsked is when its guest was last asked to shut down.
 	ShutdownAsked time.Time `json:"shutdown_asked,omitzero"`
-	// Keeper holds its memory after its end.
-	Keeper keeper `json:"keeper,omitzero"`
+	// Holder holds its memory after its end.
+	Holder memoryHolder `json:"keeper,omitzero"`
 
 	remains  remains
 	dir      string // the copy's own

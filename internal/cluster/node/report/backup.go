@@ -21,7 +21,7 @@ import (
 const maxPart = 4 << 20
 
 // BackUp returns the records of some VMs by name, each as parts of compressed JSON.
-func (k *Keeper) BackUp(ctx context.Context, vms []client.VM) (map[string][][]byte, error) {
+func (k *Recorder) BackUp(ctx context.Context, vms []client.VM) (map[string][][]byte, error) {
 	c, err := k.Records.Connected()
 	if err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func unpack(part []byte) (days []availability.Day, _ error) {
 }
 
 // Restore paints a part of a cluster backup onto a VM's record. Doing that twice changes nothing.
-func (k *Keeper) Restore(ctx context.Context, vm string, q client.OutagesRequest) (any, error) {
+func (k *Recorder) Restore(ctx context.Context, vm string, q client.OutagesRequest) (any, error) {
 	c, _, _, err := k.Records.LoadVM(ctx, vm)
 	if err != nil {
 		return nil, err

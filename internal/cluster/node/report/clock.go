@@ -61,13 +61,13 @@ func (c *clock) set(own time.Duration, others []time.Duration) {
 }
 
 // KnowsTime reports whether the record's clock has been compared with those of the other machines.
-func (k *Keeper) KnowsTime() bool { return k.clock.compared.Load() }
+func (k *Recorder) KnowsTime() bool { return k.clock.compared.Load() }
 
 // WallClock answers another daemon's question for this machine's time.
-func (k *Keeper) WallClock(context.Context) (time.Time, error) { return time.Now(), nil }
+func (k *Recorder) WallClock(context.Context) (time.Time, error) { return time.Now(), nil }
 
 // CompareClocks sets the record's clock when that is due. It stays as it is while none of the other machines answers.
-func (k *Keeper) CompareClocks(ctx context.Context, s *registry.Snapshot) {
+func (k *Recorder) CompareClocks(ctx context.Context, s *registry.Snapshot) {
 	if time.Now().Before(k.clock.next) {
 		return
 	}
@@ -81,7 +81,7 @@ func (k *Keeper) CompareClocks(ctx context.Context, s *registry.Snapshot) {
 }
 
 // askAll asks some machines at once, and converts each answer as it arrives. It leaves out those that give none.
-func askAll[A, T any](ctx context.Context, k *Keeper, machines []client.Node, path string, convert func(A) T) (list []T) {
+func askAll[A, T any](ctx context.Context, k *Recorder, machines []client.Node, path string, convert func(A) T) (list []T) {
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, h := range machines {

@@ -22,7 +22,7 @@ const (
 )
 
 // Unstored answers another daemon's question for what this server has not stored yet, by VM.
-func (k *Keeper) Unstored(context.Context) (map[string]track, error) {
+func (k *Recorder) Unstored(context.Context) (map[string]track, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	all := map[string]track{}
@@ -33,10 +33,10 @@ func (k *Keeper) Unstored(context.Context) (map[string]track, error) {
 }
 
 // Present is the time up to which the record is complete, in this machine's time zone.
-func (k *Keeper) Present() time.Time { return k.clock.time().Add(-lateness).Truncate(time.Second) }
+func (k *Recorder) Present() time.Time { return k.clock.time().Add(-lateness).Truncate(time.Second) }
 
 // Read returns a period of the records of some VMs, with what the servers have not stored yet.
-func (k *Keeper) Read(ctx context.Context, vms []client.VM, from, to time.Time) ([]availability.Record, error) {
+func (k *Recorder) Read(ctx context.Context, vms []client.VM, from, to time.Time) ([]availability.Record, error) {
 	c, err := k.Records.Connected()
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (k *Keeper) Read(ctx context.Context, vms []client.VM, from, to time.Time) 
 }
 
 // Report answers GET /v1/report. A token that is limited to some VMs gets only those.
-func (k *Keeper) Report(ctx context.Context, query url.Values) (client.Report, error) {
+func (k *Recorder) Report(ctx context.Context, query url.Values) (client.Report, error) {
 	present, scope, name := k.Present(), api.Who(ctx).Scope, query.Get("vm")
 	from, to, err := periodOf(query.Get("month"), query.Get("days"), present)
 	if err != nil {

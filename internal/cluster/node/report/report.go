@@ -24,7 +24,7 @@ import (
 	"tandem/internal/host/control"
 )
 
-// Parts are what a Keeper uses.
+// Parts are what a Recorder uses.
 type Parts struct {
 	Local    *local.Host
 	Records  *records.Records
@@ -34,8 +34,8 @@ type Parts struct {
 	Evidence *evidence.Collector
 }
 
-// Keeper is a daemon's part in the record of outages.
-type Keeper struct {
+// Recorder is a daemon's part in the record of outages.
+type Recorder struct {
 	Parts
 	clock clock
 	path  string // of the journal
@@ -49,9 +49,9 @@ type Keeper struct {
 	stored time.Time // only Store uses it
 }
 
-// NewKeeper connects a Keeper to the parts that it uses, and reads what an earlier daemon has left.
-func NewKeeper(p Parts) *Keeper {
-	k := &Keeper{Parts: p, path: filepath.Join(p.Local.State, journalFile), clock: clock{began: time.Now()}}
+// NewRecorder connects a Recorder to the parts that it uses, and reads what an earlier daemon has left.
+func NewRecorder(p Parts) *Recorder {
+	k := &Recorder{Parts: p, path: filepath.Join(p.Local.State, journalFile), clock: clock{began: time.Now()}}
 	k.tracks = loadJournal(k.path)
 	if len(k.tracks) > 0 {
 		k.news = time.Now()
@@ -60,7 +60,7 @@ func NewKeeper(p Parts) *Keeper {
 }
 
 // Observe notes how each VM is now. It needs no etcd, because a pair keeps serving without it.
-func (k *Keeper) Observe(context.Context) {
+func (k *Recorder) Observe(context.Context) {
 	view := k.Health.View.Load()
 	if view == nil || !k.KnowsTime() {
 		return
@@ -92,21 +92,21 @@ func (k *Keeper) Observe(context.Context) {
 }
 
 // trackOf and changed are called with k.mu held.
-func (k *Keeper) trackOf(v client.VM) *track {
+func (k *Recorder) trackOf(v client.VM) *track {
 	if t := k.tracks[v.Name]; t == nil || !t.Made.Equal(v.Made) {
 		k.tracks[v.Name] = &track{Made: v.Made}
 	}
 	return k.tracks[v.Name]
 }
 
-func (k *Keeper) changed() {
+func (k *Recorder) changed() {
 	if k.unsaved = true; k.news.IsZero() {
 		k.news = time.Now()
 	}
 }
 
 // NoteEvent takes the pauses of a VM, and the requests to shut it down, from the events that this host records.
-func (k *Keeper) NoteEvent(vm string, e client.Event) {
+func (k *Recorder) NoteEvent(vm string, e client.Event) {
 	v, exists := k.Records.Newest().VM(vm)
 	kind := pauseOf(e)
 	if !exists || kind == "" && e.Cause != records.CauseShutdown {
@@ -136,7 +136,7 @@ func pauseOf(e client.Event) client.PauseKind {
 }
 
 // DownSince returns when the outages have begun that last, by VM.
-func (k *Keeper) DownSince() map[string]time.Time {
+func (k *Recorder) DownSince() map[string]time.Time {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	since := map[string]time.Time{}

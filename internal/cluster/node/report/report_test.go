@@ -42,7 +42,7 @@ func TestClockStep(t *testing.T) {
 // A journal continues until its server last looked, although it was written only at the last change. A damaged one is ignored.
 func TestJournal(t *testing.T) {
 	parts := Parts{Local: &local.Host{Options: local.Options{State: t.TempDir()}}}
-	k := NewKeeper(parts)
+	k := NewRecorder(parts)
 	began := k.clock.now()
 	look := func(seconds availability.Millis) {
 		k.looked = began + seconds*availability.Second
@@ -61,7 +61,7 @@ func TestJournal(t *testing.T) {
 	if now, _ := os.ReadFile(path); string(now) != string(written) {
 		t.Error("the journal was written without a change")
 	}
-	if got := NewKeeper(parts).tracks["db"].Spans.Seconds(began, k.looked); got != (client.Seconds{Served: 600}) {
+	if got := NewRecorder(parts).tracks["db"].Spans.Seconds(began, k.looked); got != (client.Seconds{Served: 600}) {
 		t.Errorf("the next daemon knows of %+v", got)
 	}
 	for _, text := range []string{"", "null", `{"db":null}`, `{"db":{"spans":[{"from":9,"to":1}]}}`, string(written[:len(written)/2])} {

@@ -41,7 +41,7 @@ func loadJournal(path string) map[string]*track {
 }
 
 // KeepJournal brings the journal up to date. It holds no lock while it waits for the drive.
-func (k *Keeper) KeepJournal(context.Context) error {
+func (k *Recorder) KeepJournal(context.Context) error {
 	k.mu.Lock()
 	looked, text := k.looked.In(time.UTC), []byte(nil)
 	if k.looked == 0 || len(k.tracks) == 0 && !k.unsaved {
@@ -69,7 +69,7 @@ func (k *Keeper) KeepJournal(context.Context) error {
 }
 
 // Store paints the tracks onto the cluster's record when that is due. One write serves many VMs.
-func (k *Keeper) Store(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
+func (k *Recorder) Store(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	type settled struct {
 		availability.Account
 		of    *track
@@ -107,7 +107,7 @@ func (k *Keeper) Store(ctx context.Context, c *etcd.Client, s *registry.Snapshot
 }
 
 // findRecords finds the VMs that this server has not seen serve, although another has.
-func (k *Keeper) findRecords(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
+func (k *Recorder) findRecords(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 	for _, v := range s.VMs {
 		k.mu.Lock()
 		t := k.trackOf(v)

@@ -39,7 +39,7 @@ type Rescuer struct {
 	Table   *processes.Table
 	Health  *health.Monitor
 
-	IsBehind func(vm string) bool // see ties.Keeper
+	IsBehind func(vm string) bool // see ties.Controller
 }
 
 const (

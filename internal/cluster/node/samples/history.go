@@ -57,8 +57,8 @@ var figures = []figure{
 	}},
 }
 
-// keeper writes the history of VMs.
-type keeper struct {
+// historyWriter writes the history of VMs.
+type historyWriter struct {
 	dir     string
 	log     *slog.Logger
 	done    time.Time // minutes until then are kept
@@ -76,12 +76,12 @@ const spareTime = 30 * time.Minute
 const late = 5 * time.Second
 
 // due reports that a minute is complete.
-func (k *keeper) due(now time.Time) bool {
+func (k *historyWriter) due(now time.Time) bool {
 	return now.Add(-late).Truncate(time.Minute).After(k.done)
 }
 
 // add adds the complete minutes of some samples, which are in order. A minute that is already stored stays as it is.
-func (k *keeper) add(list []client.Sample, now time.Time) {
+func (k *historyWriter) add(list []client.Sample, now time.Time) {
 	k.done = now.Add(-late).Truncate(time.Minute)
 	if len(list) == 0 {
 		return
@@ -99,7 +99,7 @@ func (k *keeper) add(list []client.Sample, now time.Time) {
 	}
 }
 
-func (k *keeper) collect(vms map[string][]client.Sample) {
+func (k *historyWriter) collect(vms map[string][]client.Sample) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.unsaved == nil {
@@ -117,7 +117,7 @@ func (k *keeper) collect(vms map[string][]client.Sample) {
 }
 
 // flush writes the minutes that are only in memory.
-func (k *keeper) flush() {
+func (k *historyWriter) flush() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for vm, points := range k.unsaved {
@@ -129,7 +129,7 @@ func (k *keeper) flush() {
 	k.unsaved = nil
 }
 
-func (k *keeper) write(vm string, points []history.Point) error {
+func (k *historyWriter) write(vm string, points []history.Point) error {
 	if err := os.MkdirAll(k.dir, 0o700); err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func pointOf(minute time.Time, list []client.Sample) history.Point {
 }
 
 // forget removes the history of deleted VMs.
-func (k *keeper) forget(s *registry.Snapshot) {
+func (k *historyWriter) forget(s *registry.Snapshot) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	maps.DeleteFunc(k.unsaved, func(vm string, points []history.Point) bool {

@@ -18,8 +18,8 @@ import (
 
 // Samples become the history of their VMs once their minute is over, once, whoever took
 // them; what a VM leaves behind goes with it.
-func TestKeeper(t *testing.T) {
-	k := keeper{dir: filepath.Join(t.TempDir(), historyDir), log: slog.New(slog.DiscardHandler)}
+func TestHistoryWriter(t *testing.T) {
+	k := historyWriter{dir: filepath.Join(t.TempDir(), historyDir), log: slog.New(slog.DiscardHandler)}
 	begin := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	var list []client.Sample
 	for i := range 200 {

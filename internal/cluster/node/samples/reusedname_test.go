@@ -24,7 +24,7 @@ func TestReusedName(t *testing.T) {
 		own bool
 	}{{made.Add(-time.Second), false}, {made.Add(time.Second), true}} {
 		lh, _ := recordstest.Host(t, "a")
-		k := keeper{dir: filepath.Join(lh.State, historyDir)}
+		k := historyWriter{dir: filepath.Join(lh.State, historyDir)}
 		files := []string{lh.ConsoleFile("web"), filepath.Join(k.dir, "web")}
 		for _, path := range files {
 			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600), os.Chtimes(path, c.at, c.at)); err != nil {

@@ -42,17 +42,17 @@ type Sampler struct {
 	table   *processes.Table
 	health  *health.Monitor
 	hub     *api.Hub
-	outages *report.Keeper
-	past    keeper
+	outages *report.Recorder
+	past    historyWriter
 
 	mu     sync.Mutex
 	series map[string]*series // of copies here, by VM
 }
 
 // NewSampler connects a Sampler to the parts that it uses.
-func NewSampler(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, hm *health.Monitor, hub *api.Hub, outages *report.Keeper) *Sampler {
+func NewSampler(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, hm *health.Monitor, hub *api.Hub, outages *report.Recorder) *Sampler {
 	return &Sampler{local: lh, records: rc, peers: ps, table: table, health: hm, hub: hub, outages: outages, series: map[string]*series{},
-		past: keeper{dir: filepath.Join(lh.State, historyDir), log: lh.Log, sparing: lh.Witness}}
+		past: historyWriter{dir: filepath.Join(lh.State, historyDir), log: lh.Log, sparing: lh.Witness}}
 }
 
 const (

@@ -21,7 +21,7 @@ import (
 
 // begin does the part of an action that depends on its order, and returns the rest. k.mu is held.
 // unstored is why the server's memory could not be stored, if that is so.
-func (k *Keeper) begin(ctx context.Context, a tiebreak.Action, unstored error) func() tiebreak.Outcome {
+func (k *Controller) begin(ctx context.Context, a tiebreak.Action, unstored error) func() tiebreak.Outcome {
 	other := k.memory.Other
 	switch {
 	case unstored != nil && (a.Kind == tiebreak.Release || a.Kind == tiebreak.SwitchOff):
@@ -48,13 +48,13 @@ func (k *Keeper) begin(ctx context.Context, a tiebreak.Action, unstored error) f
 }
 
 // complain logs why an action has failed, unless that is the same as the last time for that VM.
-func (k *Keeper) complain(vm string, err error) {
+func (k *Controller) complain(vm string, err error) {
 	if last, _ := k.complaints.Swap(vm, err.Error()); last != err.Error() {
 		k.Local.Log.Warn("the tie-breaker has failed to act", "vm", vm, "err", err)
 	}
 }
 
-func (k *Keeper) carryOut(ctx context.Context, a tiebreak.Action, other string) error {
+func (k *Controller) carryOut(ctx context.Context, a tiebreak.Action, other string) error {
 	switch a.Kind {
 	case tiebreak.Give:
 		k.Local.Log.Info("the primary holds the tie-breaker, and continues alone", "vm", a.VM, "epoch", a.Claim.Epoch)
@@ -75,7 +75,7 @@ func (k *Keeper) carryOut(ctx context.Context, a tiebreak.Action, other string) 
 
 // give notes the use of a reservation beside the VM's replicated disks first. The state directory may be restored
 // without them, and the reservation would then be released although these disks have newer writes.
-func (k *Keeper) give(vm string, cl registry.Claim) error {
+func (k *Controller) give(vm string, cl registry.Claim) error {
 	if v, _ := k.Records.Last().VM(vm); v.Name == "" || len(specs.ReplicatedDisks(v.Spec)) > 0 {
 		text, _ := json.Marshal(cl) // it has nothing that could fail
 		if err := k.Local.OnDrive(func() error { return k.Local.DiskDir(vm).NoteAlone(text) }); err != nil {
@@ -88,7 +88,7 @@ func (k *Keeper) give(vm string, cl registry.Claim) error {
 // continueTime bounds an attempt to continue without the other server.
 const continueTime = 25 * time.Second
 
-func (k *Keeper) read(ctx context.Context) tiebreak.Outcome {
+func (k *Controller) read(ctx context.Context) tiebreak.Outcome {
 	c, err := k.Records.Connected()
 	if err == nil {
 		k.client = c
@@ -110,7 +110,7 @@ var eventTexts = map[tiebreak.Kind]string{
 }
 
 // write carries out an action that rests on the last Read.
-func (k *Keeper) write(ctx context.Context, a tiebreak.Action) error {
+func (k *Controller) write(ctx context.Context, a tiebreak.Action) error {
 	c, s := k.client, k.view
 	if a.Kind == tiebreak.EndBackup {
 		return k.endBackup(ctx, c, a)
@@ -130,7 +130,7 @@ func (k *Keeper) write(ctx context.Context, a tiebreak.Action) error {
 	return nil
 }
 
-func (k *Keeper) endBackup(ctx context.Context, c *etcd.Client, a tiebreak.Action) error {
+func (k *Controller) endBackup(ctx context.Context, c *etcd.Client, a tiebreak.Action) error {
 	p, runs := k.Table.ReplicaOf(a.VM)
 	if !runs || !k.IsBehind(a.VM) {
 		return nil
@@ -141,7 +141,7 @@ func (k *Keeper) endBackup(ctx context.Context, c *etcd.Client, a tiebreak.Actio
 
 // fork prepares the disks of a VM for the end of the other server's reservation. As on the last server, only a copy that waits
 // continues by itself. It returns etcd.ErrChanged while the reservation must stay.
-func (k *Keeper) fork(ctx context.Context, c *etcd.Client, s *registry.Snapshot, vm string, cl registry.Claim) error {
+func (k *Controller) fork(ctx context.Context, c *etcd.Client, s *registry.Snapshot, vm string, cl registry.Claim) error {
 	v, _ := s.VM(vm)
 	if len(specs.ReplicatedDisks(v.Spec)) == 0 {
 		return nil

@@ -22,7 +22,7 @@ type agent struct {
 }
 
 // beginAgent ends the agent that runs, and returns the run of the next. k.mu is held.
-func (k *Keeper) beginAgent(ctx context.Context, a tiebreak.Action) func() tiebreak.Outcome {
+func (k *Controller) beginAgent(ctx context.Context, a tiebreak.Action) func() tiebreak.Outcome {
 	before, device, action := k.agent, k.memory.Device, fence.Status
 	if a.Kind == tiebreak.SwitchOff {
 		action = fence.Off
@@ -48,7 +48,7 @@ func (k *Keeper) beginAgent(ctx context.Context, a tiebreak.Action) func() tiebr
 }
 
 // tell puts news into the status, from where it gets into a message, and into the events. k.mu is held.
-func (k *Keeper) tell(ctx context.Context, news tiebreak.News) {
+func (k *Controller) tell(ctx context.Context, news tiebreak.News) {
 	o := registry.FenceOrder{Host: k.memory.Other.Name, At: time.Now().UTC(), Given: news != tiebreak.FoundOff, Off: news == tiebreak.SwitchedOff || news == tiebreak.FoundOff}
 	text := o.Text(k.Records.Self())
 	switch news {
@@ -69,7 +69,7 @@ func (k *Keeper) tell(ctx context.Context, news tiebreak.News) {
 const newsTime = time.Minute
 
 // endNews takes the last order out of the status once its server is back.
-func (k *Keeper) endNews(s *registry.Snapshot) {
+func (k *Controller) endNews(s *registry.Snapshot) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	o := k.memory.Told

@@ -39,7 +39,7 @@ type memory struct {
 type storedFiles struct{ held, fencing []byte }
 
 // Load reads what an earlier daemon has left.
-func (k *Keeper) Load() error {
+func (k *Controller) Load() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.memory = readJSON[memory](filepath.Join(k.Local.Run, fencingFile))
@@ -61,7 +61,7 @@ func (k *Keeper) Load() error {
 }
 
 // usedByDisks returns the uses that the disks still have, and that the state directory has lost.
-func (k *Keeper) usedByDisks() map[string]registry.Claim {
+func (k *Controller) usedByDisks() map[string]registry.Claim {
 	known, found := maps.Clone(k.used), make(chan map[string]registry.Claim, 1)
 	err := k.Local.OnDrive(func() error {
 		lost := map[string]registry.Claim{}
@@ -91,7 +91,7 @@ func readJSON[T any](path string) (nothing T) {
 }
 
 // setTold changes what the status says of the last order. k.mu is held, so the drive is not waited for.
-func (k *Keeper) setTold(o registry.FenceOrder) {
+func (k *Controller) setTold(o registry.FenceOrder) {
 	k.memory.Told = o
 	k.Health.SetFenceOrder(o)
 	k.Local.Go(func() {
@@ -104,11 +104,11 @@ func (k *Keeper) setTold(o registry.FenceOrder) {
 }
 
 // store writes the files that have changed. k.mu is held.
-func (k *Keeper) store() error {
+func (k *Controller) store() error {
 	return errors.Join(k.storeFile(fencingFile, k.memory, &k.stored.fencing), k.storeFile(heldFile, k.memory.Holds, &k.stored.held))
 }
 
-func (k *Keeper) storeFile(name string, v any, stored *[]byte) error {
+func (k *Controller) storeFile(name string, v any, stored *[]byte) error {
 	b, err := json.Marshal(v)
 	if err != nil || bytes.Equal(b, *stored) {
 		return err

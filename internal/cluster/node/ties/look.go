@@ -87,7 +87,7 @@ const hungTimes = 4
 var states = map[string]tiebreak.State{control.Syncing: tiebreak.Leading, control.Protected: tiebreak.Leading, control.Claiming: tiebreak.Waiting, control.Solo: tiebreak.Alone}
 
 // look returns what this host sees, apart from the fence device. While a witness is present, it leaves the copies alone.
-func (k *Keeper) look() tiebreak.Sight {
+func (k *Controller) look() tiebreak.Sight {
 	s, copies := k.Records.Newest(), k.Table.Replicas()
 	other, watched := k.otherServer(), copies
 	if k.Records.Seen() != nil && k.witness(s) == tiebreak.Present && len(s.ReservedBy(k.Records.Self(), other.Name)) == 0 {
@@ -125,7 +125,7 @@ func (r report) echoOf(machine string) (last time.Time) {
 }
 
 // otherServer returns the other server as the records have it, or else as an earlier daemon has known it.
-func (k *Keeper) otherServer() client.Node {
+func (k *Controller) otherServer() client.Node {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if s := k.Records.Seen(); s != nil {
@@ -136,7 +136,7 @@ func (k *Keeper) otherServer() client.Node {
 }
 
 // aim returns the other server's device, and remembers it for the agents. k.mu is held.
-func (k *Keeper) aim() tiebreak.Device {
+func (k *Controller) aim() tiebreak.Device {
 	s := k.Records.Seen()
 	if s == nil {
 		return tiebreak.Device{}
@@ -150,18 +150,18 @@ func (k *Keeper) aim() tiebreak.Device {
 }
 
 // behindFile is removed together with the other notes of the VM's process.
-func (k *Keeper) behindFile(vm string) string {
+func (k *Controller) behindFile(vm string) string {
 	return filepath.Join(k.Local.Run, local.NotesDir, vm, "left-behind")
 }
 
 // IsBehind reports whether a VM's backup on this host must not take over, because its primary has most likely continued.
-func (k *Keeper) IsBehind(vm string) bool {
+func (k *Controller) IsBehind(vm string) bool {
 	_, err := os.Stat(k.behindFile(vm))
 	return err == nil
 }
 
 // recordsOf returns what the tie-breaker needs of the records.
-func (k *Keeper) recordsOf(s *registry.Snapshot) tiebreak.Records {
+func (k *Controller) recordsOf(s *registry.Snapshot) tiebreak.Records {
 	other, _ := s.Partner(k.Records.Self())
 	r := tiebreak.Records{Witness: k.witness(s)}
 	for _, v := range s.VMs {
@@ -175,7 +175,7 @@ func (k *Keeper) recordsOf(s *registry.Snapshot) tiebreak.Records {
 	return r
 }
 
-func (k *Keeper) witness(s *registry.Snapshot) tiebreak.Witness {
+func (k *Controller) witness(s *registry.Snapshot) tiebreak.Witness {
 	other, _ := s.Partner(k.Records.Self())
 	self, _ := s.Node(k.Records.Self())
 	votes := k.Records.Votes()

@@ -34,7 +34,7 @@ type termedPromise struct {
 var errOrdering = api.Refuse("this server has given the order to switch the other off")
 
 // Promise answers the other server's request for a promise.
-func (k *Keeper) Promise(_ context.Context, query url.Values) (any, error) {
+func (k *Controller) Promise(_ context.Context, query url.Values) (any, error) {
 	term, err := parseTerm(query)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func parseTerm(query url.Values) (tiebreak.Term, error) {
 }
 
 // Waive answers the other server's request to be freed from its promise about a VM.
-func (k *Keeper) Waive(_ context.Context, vm string) (struct{}, error) {
+func (k *Controller) Waive(_ context.Context, vm string) (struct{}, error) {
 	granted := false
 	err := k.step(func(s *tiebreak.Server, now tiebreak.Time) { granted = s.Waive(now, vm) })
 	if err == nil && !granted {
@@ -75,14 +75,14 @@ func (k *Keeper) Waive(_ context.Context, vm string) (struct{}, error) {
 	return struct{}{}, err
 }
 
-func (k *Keeper) askWaiver(ctx context.Context, other client.Node, vm string) error {
+func (k *Controller) askWaiver(ctx context.Context, other client.Node, vm string) error {
 	if other.Name == "" {
 		return errNoCluster
 	}
 	return k.Peers.AskPeer(ctx, other, askTime, "DELETE", "promise/"+vm, nil, nil)
 }
 
-func (k *Keeper) askPromise(ctx context.Context, other client.Node, t tiebreak.Term) tiebreak.Outcome {
+func (k *Controller) askPromise(ctx context.Context, other client.Node, t tiebreak.Term) tiebreak.Outcome {
 	if other.Name == "" {
 		return tiebreak.Outcome{Failed: true}
 	}

@@ -24,7 +24,7 @@ import (
 	"tandem/internal/cluster/tiebreak"
 )
 
-// Parts are those of the daemon that a Keeper uses.
+// Parts are those of the daemon that a Controller uses.
 type Parts struct {
 	Local           *local.Host
 	Records         *records.Records
@@ -36,8 +36,8 @@ type Parts struct {
 	SurvivingClaims func(vm string, cl registry.Claim) []registry.Claim
 }
 
-// Keeper is the controller of the tie-breaker.
-type Keeper struct {
+// Controller is the controller of the tie-breaker.
+type Controller struct {
 	Parts
 	telling sync.Mutex // is held while toldFile is written
 	// Due is raised when Keep should run before its period is over.
@@ -63,13 +63,13 @@ type Keeper struct {
 	agent  agent
 }
 
-// NewKeeper connects a Keeper to the parts that it uses.
-func NewKeeper(p Parts) *Keeper {
-	return &Keeper{Parts: p, dir: etcd.TieDir(filepath.Join(p.Local.State, local.TiesDir)), began: time.Now(), uptime: p.Local.System.Uptime()}
+// NewController connects a Controller to the parts that it uses.
+func NewController(p Parts) *Controller {
+	return &Controller{Parts: p, dir: etcd.TieDir(filepath.Join(p.Local.State, local.TiesDir)), began: time.Now(), uptime: p.Local.System.Uptime()}
 }
 
 // timeOf converts a time of this process. The zero time stays zero.
-func (k *Keeper) timeOf(t time.Time) tiebreak.Time {
+func (k *Controller) timeOf(t time.Time) tiebreak.Time {
 	if t.IsZero() {
 		return 0
 	}
@@ -79,13 +79,13 @@ func (k *Keeper) timeOf(t time.Time) tiebreak.Time {
 var errNoCluster = errors.New("this host is in no cluster")
 
 // step tells the server of an event, and stores what it must remember. Nothing may rely on the event if that fails.
-func (k *Keeper) step(event func(*tiebreak.Server, tiebreak.Time)) error {
+func (k *Controller) step(event func(*tiebreak.Server, tiebreak.Time)) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.stepLocked(event)
 }
 
-func (k *Keeper) stepLocked(event func(*tiebreak.Server, tiebreak.Time)) error {
+func (k *Controller) stepLocked(event func(*tiebreak.Server, tiebreak.Time)) error {
 	now, name := k.timeOf(time.Now()), k.Records.Self()
 	if name == "" {
 		return errNoCluster
@@ -100,7 +100,7 @@ func (k *Keeper) stepLocked(event func(*tiebreak.Server, tiebreak.Time)) error {
 }
 
 // act is step, and also begins the actions that are due.
-func (k *Keeper) act(ctx context.Context, event func(*tiebreak.Server, tiebreak.Time)) error {
+func (k *Controller) act(ctx context.Context, event func(*tiebreak.Server, tiebreak.Time)) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var actions []tiebreak.Action
@@ -117,7 +117,7 @@ func (k *Keeper) act(ctx context.Context, event func(*tiebreak.Server, tiebreak.
 }
 
 // Keep is the pass of the controller.
-func (k *Keeper) Keep(ctx context.Context) error {
+func (k *Controller) Keep(ctx context.Context) error {
 	if k.Records.Self() == "" {
 		return nil
 	}
@@ -140,7 +140,7 @@ func (k *Keeper) Keep(ctx context.Context) error {
 const hurryEvery = 100 * time.Millisecond
 
 // hurry asks for a pass at the next multiple of hurryEvery, so that further calls add no passes.
-func (k *Keeper) hurry() {
+func (k *Controller) hurry() {
 	time.AfterFunc(time.Until(time.Now().Truncate(hurryEvery).Add(hurryEvery)), k.Due.Raise)
 }
 
@@ -150,7 +150,7 @@ const releaseTime = 5 * time.Second
 var errReserved = errors.New("the tie-breaker could not be released, because the other server or etcd does not answer: try again in half a minute")
 
 // PrepareHandover releases a VM's reservation. The next primary makes its own.
-func (k *Keeper) PrepareHandover(vm string) error {
+func (k *Controller) PrepareHandover(vm string) error {
 	stepped, stop := controller.Listen(&k.stepped)
 	defer stop()
 	owner := k.Records.Newest().Claims[vm].Owner
@@ -168,14 +168,14 @@ func (k *Keeper) PrepareHandover(vm string) error {
 	return nil
 }
 
-func (k *Keeper) mayHandOver(vm string) bool {
+func (k *Controller) mayHandOver(vm string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.server.MayHandOver(vm)
 }
 
 // IsFencing reports whether an order to switch the other server off is under way.
-func (k *Keeper) IsFencing() bool {
+func (k *Controller) IsFencing() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.memory.Order != 0

@@ -25,17 +25,17 @@ import (
 	"tandem/internal/host/site"
 )
 
-func newKeeper(t *testing.T, name string) *Keeper {
+func newController(t *testing.T, name string) *Controller {
 	lh := &local.Host{Options: local.Options{State: t.TempDir(), Run: t.TempDir(), Log: slog.New(slog.DiscardHandler), System: system.Linux{}}}
 	rc := records.NewRecords(lh)
 	rc.SetSettings(&local.Settings{Name: name})
-	return NewKeeper(Parts{SurvivingClaims: func(_ string, cl registry.Claim) []registry.Claim { return []registry.Claim{cl} }, Local: lh, Records: rc, Table: processes.NewTable(lh, rc, nil, nil), Health: health.NewMonitor(lh, rc)})
+	return NewController(Parts{SurvivingClaims: func(_ string, cl registry.Claim) []registry.Claim { return []registry.Claim{cl} }, Local: lh, Records: rc, Table: processes.NewTable(lh, rc, nil, nil), Health: health.NewMonitor(lh, rc)})
 }
 
 // A daemon of release 0.9 has left the holds, asks without a term, and answers without one. All formats are as it knows them.
 func TestBesideRelease09(t *testing.T) {
 	const claim = `{"epoch":3,"owner":"p","disk":3,"node":"a","reserved":true}`
-	k := newKeeper(t, "a")
+	k := newController(t, "a")
 	path := filepath.Join(k.Local.Run, heldFile)
 	if err := errors.Join(os.WriteFile(path, []byte(`{"db": {"claim": `+claim+`, "promised": false}}`), 0o600), k.Load()); err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestBesideRelease09(t *testing.T) {
 
 // The other server can't bind this one for ever, and no promise is made that the next daemon would not know of.
 func TestRefusedPromises(t *testing.T) {
-	k := newKeeper(t, "a")
+	k := newController(t, "a")
 	for _, query := range []string{"turn=1s", "turn=1s&promise=1h", "turn=-1s&promise=1s", "turn=1s&promise=soon"} {
 		values, _ := url.ParseQuery(query)
 		if _, err := k.Promise(t.Context(), values); !errors.As(err, new(client.Failure)) {
@@ -73,7 +73,7 @@ func TestRefusedPromises(t *testing.T) {
 // The planner may start a VM as soon as its reservation is gone. So that lasts until the records no longer call the idle disks current.
 func TestOverruleWaitsForReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newKeeper(t, "b")
+		k := newController(t, "b")
 		k.client = etcdtest.New(t).Client(t, "b", "")
 		load := func() *registry.Snapshot {
 			s, err := k.client.Load(t.Context())

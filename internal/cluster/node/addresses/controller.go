@@ -26,9 +26,9 @@ import (
 	"tandem/internal/cluster/vmspec"
 )
 
-// Keeper follows the routed addresses of this server's copies. It brings those of the primaries here, and rehearses that
+// Controller follows the routed addresses of this server's copies. It brings those of the primaries here, and rehearses that
 // for the backups. It needs no quorum, because it uses the last records that this server has seen or stored.
-type Keeper struct {
+type Controller struct {
 	local   *local.Host
 	records *records.Records
 	table   *processes.Table
@@ -54,13 +54,13 @@ type watch struct {
 // memoryFile keeps a new daemon from calling again too early. It is in RUN, because it must end with the processes of the copies.
 const memoryFile = "addresses.json"
 
-// NewKeeper connects a Keeper to the parts that it uses.
-func NewKeeper(lh *local.Host, rc *records.Records, table *processes.Table) *Keeper {
-	return &Keeper{local: lh, records: rc, table: table, watches: map[netip.Addr]*watch{}}
+// NewController connects a Controller to the parts that it uses.
+func NewController(lh *local.Host, rc *records.Records, table *processes.Table) *Controller {
+	return &Controller{local: lh, records: rc, table: table, watches: map[netip.Addr]*watch{}}
 }
 
 // Load reads what an earlier daemon has left. A call that was under way has ended with that daemon.
-func (k *Keeper) Load() {
+func (k *Controller) Load() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var stored map[netip.Addr]watch
@@ -76,7 +76,7 @@ func (k *Keeper) Load() {
 }
 
 // Keep is the pass of the controller. It reports whether Reports has changed.
-func (k *Keeper) Keep(ctx context.Context) (changed bool, _ error) {
+func (k *Controller) Keep(ctx context.Context) (changed bool, _ error) {
 	s := k.records.Last()
 	if len(s.Nodes) == 0 {
 		return false, nil
@@ -114,7 +114,7 @@ func (k *Keeper) Keep(ctx context.Context) (changed bool, _ error) {
 }
 
 // follow does what is due for one address. k.mu is held.
-func (k *Keeper) follow(ctx context.Context, now time.Duration, of client.RoutedAddress, agent registry.AddressAgent, sight arrival.Sight) {
+func (k *Controller) follow(ctx context.Context, now time.Duration, of client.RoutedAddress, agent registry.AddressAgent, sight arrival.Sight) {
 	w := cmp.Or(k.watches[of.Address], &watch{})
 	k.watches[of.Address] = w
 	switch w.State.Step(now, sight) {
@@ -140,7 +140,7 @@ func (k *Keeper) follow(ctx context.Context, now time.Duration, of client.Routed
 }
 
 // Reports returns this server's part of the status, in the order of the addresses.
-func (k *Keeper) Reports() (list []registry.AddressReport) {
+func (k *Controller) Reports() (list []registry.AddressReport) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, address := range slices.SortedFunc(maps.Keys(k.watches), netip.Addr.Compare) {
@@ -152,7 +152,7 @@ func (k *Keeper) Reports() (list []registry.AddressReport) {
 }
 
 // store writes memoryFile if it has changed. k.mu is held.
-func (k *Keeper) store() error {
+func (k *Controller) store() error {
 	if len(k.watches) == 0 && len(k.stored) == 0 {
 		return nil
 	}
