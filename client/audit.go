@@ -25,10 +25,11 @@ type AuditEntry struct {
 	ID      string    `json:"id"`
 	Time    time.Time `json:"time"`
 	Kind    AuditKind `json:"kind"`
-	Host    string    `json:"host"` // that got it
-	By      string    `json:"by"`
-	From    string    `json:"from"`    // an IP address, or "socket"
-	Request string    `json:"request"` // the method, the path, and the arguments that can't be secrets
+	Host    string    `json:"host"`              // the machine that got the request
+	By      string    `json:"by"`                // a user, a token, a host's certificate, or anonymous
+	From    string    `json:"from"`              // an IP address, or "socket"
+	Request string    `json:"request"`           // the method, the path, and the arguments that can't be secrets
+	Command string    `json:"command,omitempty"` // the command of tandem that makes such a request, if there is one, with the other arguments
 	VM      string    `json:"vm,omitempty"`
 	// Status is that of the answer. It is 0 while there is none, and stays so if the daemon ends first.
 	Status int `json:"status"`

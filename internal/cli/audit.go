@@ -40,7 +40,8 @@ func auditCommand() *cobra.Command {
 			return a.print(c.OutOrStdout(), entries, func(w io.Writer) { printAudit(w, entries) })
 		})
 	c.Long = c.Short + ".\n\nThe audit trail has changes, refusals, logins and each look into a guest. Every server keeps a copy,\n" +
-		"which also covers VMs that were deleted and servers that are lost."
+		"which also covers VMs that were deleted and servers that are lost. A request of the dashboard or the API is shown as\n" +
+		"the command that makes it, and --format json has the request itself."
 	c.Example = "  tandem audit db\n  tandem audit --by alice --since '7d ago'\n  tandem audit --kind refusal --format json"
 	c.Flags().StringVar(&q.By, "by", "", "only users and tokens whose name contains this")
 	c.Flags().StringVar((*string)(&q.Kind), "kind", "", "only one kind of entry: change, look, login or refusal")
@@ -51,12 +52,13 @@ func auditCommand() *cobra.Command {
 }
 
 func printAudit(w io.Writer, entries []client.AuditEntry) {
-	fmt.Fprintln(w, "TIME\tWHO\tFROM\tHOST\tRESULT\tREQUEST")
+	fmt.Fprintln(w, "TIME\tWHO\tFROM\tHOST\tRESULT\tCOMMAND")
 	for _, e := range entries {
+		what := cmp.Or(e.Command, e.Request)
 		if e.Omitted > 0 {
-			e.Request += fmt.Sprintf(" (after %d more that were only counted)", e.Omitted)
+			what += fmt.Sprintf(" (after %d more that were only counted)", e.Omitted)
 		}
-		cells := []string{e.Time.Local().Format(time.DateTime), e.By, e.From, cmp.Or(e.Host, "-"), auditResult(e.Status), e.Request}
+		cells := []string{e.Time.Local().Format(time.DateTime), e.By, e.From, cmp.Or(e.Host, "-"), auditResult(e.Status), what}
 		for i, cell := range cells { // another machine may have written it
 			cells[i] = strings.Join(strings.FieldsFunc(cell, func(r rune) bool { return !unicode.IsPrint(r) }), " ")
 		}

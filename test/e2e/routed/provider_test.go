@@ -268,7 +268,7 @@ func TestAddressCommands(t *testing.T) {
 	says(p.Lab, "address test db", "passed")
 	says(p.Lab, "address list", "at the primary's server", "b:target=b", "password=(secret)")
 	says(p.Lab, "list", failover4)
-	says(p.Lab, "audit", "address-agent", "agent=mock")
+	says(p.Lab, "audit", "address set db", "agent=mock")
 
 	says(p.Lab, "clone db copy --ft=false", unplugged)
 	p.Refused("a", "set copy --network route:"+failover4, "the VM db has the address")

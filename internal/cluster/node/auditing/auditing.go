@@ -48,58 +48,62 @@ func NewTrail(lh *local.Host, rc *records.Records, ps *peers.Peers) *Trail {
 }
 
 // Note records a request, and logs it.
-func (k *Trail) Note(e client.AuditEntry) {
-	if e.Host = k.records.Self(); k.writer.Note(e) {
-		k.Noted.Raise()
-		k.local.Log.Info("audit", "kind", e.Kind, "by", e.By, "from", e.From, "request", e.Request, "status", e.Status)
+func (t *Trail) Note(e client.AuditEntry) {
+	if e.Host = t.records.Self(); t.writer.Note(e) {
+		t.Noted.Raise()
+		t.local.Log.Info("audit", "kind", e.Kind, "by", e.By, "from", e.From, "request", e.Request, "status", e.Status)
 	}
 }
 
 // Save writes the new entries to this machine's drive.
-func (k *Trail) Save(context.Context) error {
-	defer k.Saved.Raise()
-	return k.writer.Save()
+func (t *Trail) Save(context.Context) error {
+	defer t.Saved.Raise()
+	return t.writer.Save()
 }
 
 // List answers GET /v1/audit.
-func (k *Trail) List(_ context.Context, query url.Values) ([]client.AuditEntry, error) {
-	if set := k.records.Settings(); set != nil && set.Witness {
+func (t *Trail) List(_ context.Context, query url.Values) ([]client.AuditEntry, error) {
+	if set := t.records.Settings(); set != nil && set.Witness {
 		return nil, api.Refuse("a witness has no copy of the audit trail: run this on a server")
 	}
 	q, err := audit.ParseQuery(query)
 	if err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
-	return k.store.List(q, k.writer.Unsaved())
+	entries, err := t.store.List(q, t.writer.Unsaved())
+	for i := range entries {
+		entries[i].Command = audit.CommandOf(entries[i].Request)
+	}
+	return entries, err
 }
 
 // Sizes tells another machine what this one has.
-func (k *Trail) Sizes(context.Context) (audit.Sizes, error) { return k.store.Sizes() }
+func (t *Trail) Sizes(context.Context) (audit.Sizes, error) { return t.store.Sizes() }
 
 // Receive takes a piece from another machine.
-func (k *Trail) Receive(_ context.Context, p audit.Piece) (struct{}, error) {
-	return struct{}{}, k.store.Add(p)
+func (t *Trail) Receive(_ context.Context, p audit.Piece) (struct{}, error) {
+	return struct{}{}, t.store.Add(p)
 }
 
 // Spread sends each other server what it lacks. It makes no request while they are known to have everything.
-func (k *Trail) Spread(ctx context.Context) error {
-	own, err := k.store.Sizes()
+func (t *Trail) Spread(ctx context.Context) error {
+	own, err := t.store.Sizes()
 	if len(own) == 0 {
 		return err
 	}
-	s := k.records.Newest()
-	servers := slices.DeleteFunc(k.records.SnapshotPeers(s), func(h client.Node) bool { return h.Release < client.Release09 })
+	s := t.records.Newest()
+	servers := slices.DeleteFunc(t.records.SnapshotPeers(s), func(h client.Node) bool { return h.Release < client.Release09 })
 	errs := make([]error, len(servers))
 	var sending sync.WaitGroup
 	for i, server := range servers {
 		alive, up := s.Alive[server.Name]
-		known := k.copies[server.Name]
+		known := t.copies[server.Name]
 		if known == nil || up && known.boot != alive.Boot {
 			known = &remoteCopy{boot: alive.Boot}
-			k.copies[server.Name] = known
+			t.copies[server.Name] = known
 		}
 		sending.Go(func() {
-			if err := k.send(ctx, server, own, known); err != nil {
+			if err := t.send(ctx, server, own, known); err != nil {
 				if known.sizes = nil; up {
 					errs[i] = err
 				}
@@ -110,12 +114,12 @@ func (k *Trail) Spread(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (k *Trail) send(ctx context.Context, server client.Node, own audit.Sizes, known *remoteCopy) error {
-	by := k.peers.PeerClient(server, peers.OrderTime)
+func (t *Trail) send(ctx context.Context, server client.Node, own audit.Sizes, known *remoteCopy) error {
+	by := t.peers.PeerClient(server, peers.OrderTime)
 	defer by.CloseIdleConnections()
 	if known.sizes == nil {
 		var told audit.Sizes
-		if err := k.peers.AskBy(ctx, by, server, "GET", "audit", nil, &told); err != nil {
+		if err := t.peers.AskBy(ctx, by, server, "GET", "audit", nil, &told); err != nil {
 			return err
 		}
 		known.sizes = audit.Sizes{}
@@ -125,9 +129,9 @@ func (k *Trail) send(ctx context.Context, server client.Node, own audit.Sizes, k
 		if known.sizes[segment] >= size {
 			continue
 		}
-		p, err := k.store.Read(segment, known.sizes[segment])
+		p, err := t.store.Read(segment, known.sizes[segment])
 		if err == nil {
-			err = k.peers.AskBy(ctx, by, server, "POST", "audit", p, nil)
+			err = t.peers.AskBy(ctx, by, server, "POST", "audit", p, nil)
 		}
 		if err != nil {
 			return err

@@ -8,7 +8,7 @@ import { table } from "./report.js";
 const pageSize = 200, maxLimit = 10000;
 const kinds = [["", "All kinds"], ["change", "Changes"], ["look", "Looks into guests"], ["login", "Logins"], ["refusal", "Refusals"]];
 const result = (status) => (!status ? "no answer" : status < 400 ? "ok" : h("strong", {}, `${status < 500 ? "refused" : "failed"} (${status})`));
-const row = (e) => [when(new Date(e.time)), e.by, e.from, e.host, result(e.status), e.request + (e.omitted ? ` (after ${e.omitted} more that were only counted)` : "")];
+const row = (e) => [when(new Date(e.time)), e.by, e.from, e.host, result(e.status), (e.command || e.request) + (e.omitted ? ` (after ${e.omitted} more that were only counted)` : "")];
 
 export function auditPage(root) {
   const body = h("section", { class: "card", id: "audit-entries" }, h("p", { class: "muted" }, "Loading the audit trail …"));
@@ -21,7 +21,7 @@ export function auditPage(root) {
   async function load(limit) {
     const serial = ++newest;
     const content = await ask("GET", "/audit?" + new URLSearchParams([...new FormData(form), ["limit", limit]])).then((list) => [
-      list.length ? table(["Time", "Who", "From", "Host", "Result", "Request"], list.reverse().map(row)) : h("p", {}, "No entry matches."),
+      list.length ? table(["Time", "Who", "From", "Host", "Result", "Command"], list.reverse().map(row)) : h("p", {}, "No entry matches."),
       list.length === limit && limit < maxLimit && h("button", { type: "button", id: "audit-more", onclick: () => load(Math.min(2 * limit, maxLimit)) }, "Show older entries"),
     ], (e) => h("p", { class: "note bad" }, e.message));
     if (serial === newest) put(body, content);

@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package audit
+
+import "testing"
+
+// A request reads as its command, and keeps all its other arguments. A value can't choose the command.
+func TestCommandOf(t *testing.T) {
+	for request, want := range map[string]string{
+		`POST /v1/cluster/continue off="[a w]"`:           `cluster dead (off="[a w]")`,
+		"PATCH /v1/vms/db power=false":                    "stop db",
+		"PATCH /v1/vms/db ft=false power=true":            "start db (ft=false)",
+		`PATCH /v1/vms/db image="x power=true y" ft=true`: `ft enable db (image="x power=true y")`,
+		`PATCH /v1/vms/db image="x\" power=true y"`:       `set db (image="x\" power=true y")`,
+		`PATCH /v1/vms/db image="cut power=true`:          `set db (image="cut power=true)`,
+		"PATCH /v1/nodes/a evacuation=force":              "cluster evacuate a --force",
+		"POST /v1/vms/db/snapshots/20270104/restore":      "snapshot restore db 20270104",
+		"PATCH /v1/nodes/a cordoned=true":                 "",
+		"POST /v1/session":                                "",
+		"POST /v1/vms/db/nothing":                         "",
+		"":                                                "",
+	} {
+		if got := CommandOf(request); got != want {
+			t.Errorf("%s reads as %q, want %q", request, got, want)
+		}
+	}
+}
