@@ -36,8 +36,8 @@ demo: build ## boot a fault-tolerant pair, kill the primary, lose nothing
 picture: build ## docs/guide/demo.svg: the demo's output, as it came
 	$(BIN) demo $(DEMO) | $(GO) run ./internal/cli/demo/picture '$$ tandem demo' >$(BIN).svg && mv $(BIN).svg docs/guide/demo.svg
 
-reference: ## rewrite the tables of the manual that are made from the code
-	TANDEM_UPDATE=1 $(GO) test -count=1 -run '^TestReference' $(addprefix ./internal/cluster/,condition vmspec node/records node/metrics)
+reference: ## rewrite the tables of the manual and the API's schemas, which are made from the code
+	TANDEM_UPDATE=1 $(GO) test -count=1 -run '^TestReference' $(addprefix ./internal/cluster/,api condition vmspec node/records node/metrics)
 
 examples: tools hooked ## rewrite the output of the guide's examples from a real cluster, and take the dashboard's pictures; as root
 	TANDEM_UPDATE=1 TANDEM_TIER=long TANDEM=$(CURDIR)/$(BIN) $(GO) test -count=1 -timeout 30m -tags e2e -run '^TestManual$$' ./test/e2e/admin

@@ -10,13 +10,13 @@ import (
 
 // AddressAgent makes a provider send the address of a routed card to the server of the VM's primary.
 type AddressAgent struct {
-	Address netip.Addr `json:"address,omitzero"` // a request may leave it out if the VM has only one
-	Agent   string     `json:"agent"`            // such as ocf:heartbeat:awsvip, or the name of a program that root has installed
+	Address netip.Addr `json:"address,omitzero"`     // a request may leave it out if the VM has only one routed address
+	Agent   string     `json:"agent" api:"optional"` // such as ocf:heartbeat:awsvip, or the name of a program in /etc/tandem/address-agents
 
 	Parameters       map[string]string            `json:"parameters,omitempty"`
-	ServerParameters map[string]map[string]string `json:"server_parameters,omitempty"` // by server; they override Parameters there
-	Secrets          map[string]string            `json:"secrets,omitempty"`           // in an answer, their values are empty
-	Timeout          int64                        `json:"timeout_seconds,omitempty"`   // of one call; 0 for the agent's default
+	ServerParameters map[string]map[string]string `json:"server_parameters,omitempty"`               // by server, the parameters that differ there
+	Secrets          map[string]string            `json:"secrets,omitempty"`                         // further parameters, which are encrypted; in an answer their values are empty
+	Timeout          int64                        `json:"timeout_seconds,omitempty" api:"no-format"` // of one call, at most 600; by default the one that a standard agent advises, or else 120
 }
 
 // Arrival says where the network delivers a routed address.

@@ -13,11 +13,11 @@ import (
 
 // ArchiveRequest makes an archive known to a cluster, and creates it if it does not exist.
 type ArchiveRequest struct {
-	Name       string `json:"name,omitempty"` // default: the one that an existing archive was created with
-	Address    string `json:"address"`        // s3://BUCKET/PREFIX[?endpoint=URL][&region=NAME], or a directory
+	Name       string `json:"name,omitempty"` // without it, the archive must exist, and gets the name that it was created with
+	Address    string `json:"address"`        // s3://BUCKET/PREFIX[?endpoint=URL][&region=NAME], or the absolute path of a directory
 	AccessKey  string `json:"access_key,omitempty"`
 	SecretKey  string `json:"secret_key,omitempty"`
-	Key        string `json:"key,omitempty"`         // that encrypts it; default: a new one
+	Key        string `json:"key,omitempty"`         // that encrypts the archive; giving it confirms it. The default is a new one
 	AppendOnly bool   `json:"append_only,omitempty"` // the cluster never deletes from it
 
 	ArchiveSettings           // those that are nil stay as they are
@@ -27,16 +27,17 @@ type ArchiveRequest struct {
 
 // ArchiveSettings say how the servers use the line to an archive.
 type ArchiveSettings struct {
-	Proxy        *string `json:"proxy,omitempty"`            // a URL, or none; empty: that of each daemon's environment
-	UploadRate   *uint64 `json:"upload_rate,omitempty"`      // bytes a second of each server; 0: no limit
-	DownloadRate *uint64 `json:"download_rate,omitempty"`    // bytes a second of each restore or verification
-	Interval     *int64  `json:"interval_seconds,omitempty"` // between two uploads of a busy VM's log; default: 1
+	// A URL, or none; empty for that of each daemon's environment. If this or one of the next four is absent, it stays as it is.
+	Proxy        *string `json:"proxy,omitempty"`
+	UploadRate   *uint64 `json:"upload_rate,omitempty"`      // bytes a second of each server; 0 is no limit
+	DownloadRate *uint64 `json:"download_rate,omitempty"`    // bytes a second of each restore or verification; 0 is no limit
+	Interval     *int64  `json:"interval_seconds,omitempty"` // between two uploads of a busy VM's log, from 1 to 60
 }
 
 // Archive is a place in which a cluster keeps the history of VMs.
 type Archive struct {
 	Name         string   `json:"name"`
-	Address      string   `json:"address,omitempty"`
+	Address      string   `json:"address,omitempty"` // not shown to a limited token
 	AppendOnly   bool     `json:"append_only,omitempty"`
 	KeyConfirmed bool     `json:"key_confirmed"` // an operator has shown that the key is kept elsewhere
 	VMs          []string `json:"vms,omitempty"` // of this cluster, that write to it
@@ -57,7 +58,7 @@ type ArchiveKey struct {
 type ArchiveStatus struct {
 	Name    string    `json:"name"`
 	Saved   time.Time `json:"saved,omitzero"`   // the latest moment that can be restored; unknown while the VM is off
-	Base    time.Time `json:"base,omitzero"`    // of the newest base
+	Base    time.Time `json:"base,omitzero"`    // when the newest base was taken
 	Copied  uint64    `json:"copied,omitempty"` // bytes of the base that is being taken
 	Behind  bool      `json:"behind,omitempty"` // by more than a minute
 	Trouble string    `json:"trouble,omitempty"`
@@ -125,7 +126,7 @@ type Timeline struct {
 	Stretches []Stretch `json:"stretches"` // the oldest first, with a gap between any two of a branch
 	Branches  []Branch  `json:"branches,omitempty"`
 	Objects   int64     `json:"objects,omitempty"`
-	Bytes     int64     `json:"bytes,omitempty"` // that they take, without old versions
+	Bytes     int64     `json:"bytes,omitempty"` // that the objects take, without old versions
 }
 
 // Branch is the part of a history that one VM of one cluster has written. Release 0.5.0 did not record which.
@@ -134,7 +135,7 @@ type Branch struct {
 	Own     bool      `json:"own,omitempty"` // it is of the VM that this cluster has now
 	Cluster string    `json:"cluster,omitempty"`
 	Hosts   []string  `json:"hosts,omitempty"`
-	Created time.Time `json:"created,omitzero"` // the VM
+	Created time.Time `json:"created,omitzero"` // when the VM was created
 }
 
 // Stretch is a span of time of which every moment can be restored.
@@ -149,9 +150,9 @@ type Stretch struct {
 
 // Moment names a time in a VM's history.
 type Moment struct {
-	Archive string    `json:"archive,omitempty"` // default: the VM's, or the only one
-	Time    time.Time `json:"time,omitzero"`     // default: the latest
-	Branch  string    `json:"branch,omitempty"`  // needed where several have the time
+	Archive string    `json:"archive,omitempty"` // the default is the VM's archive, or else the only one
+	Time    time.Time `json:"time,omitzero"`     // the default is the latest
+	Branch  string    `json:"branch,omitempty"`  // needed where several branches have the time
 	AsOf    time.Time `json:"as_of,omitzero"`    // read the bucket as it was then
 }
 
@@ -182,10 +183,10 @@ type RewindRequest struct {
 	Boot  bool   `json:"boot,omitempty"` // from its disks, instead of continuing with its memory
 	Start bool   `json:"start,omitempty"`
 
-	Disks      []Disk     `json:"disks,omitempty"`       // to be made for a new VM, in order; default: replicated disks
+	Disks      []Disk     `json:"disks,omitempty"`       // to be made for a new VM, in order; the default is replicated disks
 	Networks   []string   `json:"networks,omitempty"`    // of a new VM
 	FT         *bool      `json:"ft,omitempty"`          // of a new VM
-	OtherDisks OtherDisks `json:"other_disks,omitempty"` // of the VM itself
+	OtherDisks OtherDisks `json:"other_disks,omitempty"` // for the VM itself, as in RestoreSnapshotRequest
 
 	DiscardPresent bool `json:"discard_present,omitempty"` // rewind the VM itself although its archive lacks its present state
 	RewriteDisks   bool `json:"rewrite_disks,omitempty"`   // write every block of its disks, because they may be damaged

@@ -39,13 +39,13 @@ func (c *Client) EvacuationGaps(ctx context.Context, host string, force bool) (l
 // InitRequest makes this host the first of a cluster.
 type InitRequest struct {
 	Name    string   `json:"name"`
-	Address string   `json:"address"`
-	Port    int      `json:"port,omitempty"`
-	Domain  string   `json:"domain,omitempty"`
+	Address string   `json:"address"` // IP address that the other hosts can reach
+	Port    int      `json:"port,omitempty" jsonschema:"default=7370"`
+	Domain  string   `json:"domain,omitempty"` // failure domain
 	Labels  []string `json:"labels,omitempty"`
 	// An external etcd: its addresses, and PEM files on this host.
 	Etcd     []string `json:"etcd,omitempty"`
-	EtcdCA   string   `json:"etcd_ca,omitempty"`
+	EtcdCA   string   `json:"etcd_ca,omitempty"` // PEM file on the host
 	EtcdCert string   `json:"etcd_cert,omitempty"`
 	EtcdKey  string   `json:"etcd_key,omitempty"`
 }
@@ -55,7 +55,7 @@ type JoinRequest struct {
 	Token   string   `json:"token"`
 	Name    string   `json:"name"`
 	Address string   `json:"address"`
-	Port    int      `json:"port,omitempty"`
+	Port    int      `json:"port,omitempty" jsonschema:"default=7370"`
 	Domain  string   `json:"domain,omitempty"`
 	Labels  []string `json:"labels,omitempty"`
 	Witness bool     `json:"witness,omitempty"` // refuse unless the daemon is a witness
@@ -103,10 +103,10 @@ type ContinueRequest struct {
 
 // Continued is the answer. Without Quorum and Unconfirmed, this host is now etcd's only voter.
 type Continued struct {
-	Quorum      bool     `json:"quorum,omitempty"`      // etcd needs no help, and nothing was done
-	Unconfirmed []string `json:"unconfirmed,omitempty"` // silent machines that must be confirmed too
+	Quorum      bool     `json:"quorum,omitempty"`      // this server did not have to become the only voter
+	Unconfirmed []string `json:"unconfirmed,omitempty"` // silent machines that must be confirmed within ten minutes
 
-	Stale []StaleCopy `json:"stale,omitempty"` // the VMs that were not waiting here, and do not start by themselves
+	Stale []StaleCopy `json:"stale,omitempty" api:"opaque"` // the VMs that were not waiting here, and do not start by themselves
 }
 
 // StaleCopy is a host's copy of a VM's replicated disks that may lack the VM's latest writes.
@@ -123,31 +123,33 @@ func (c *Client) Continue(ctx context.Context, q ContinueRequest) (a Continued, 
 
 // CertificateInfo is a certificate for people.
 type CertificateInfo struct {
-	Name  string    `json:"name,omitempty"` // of a host; empty: the cluster's CA
+	Name  string    `json:"name,omitempty"` // the host's name; absent for the CA
 	Until time.Time `json:"until"`
-	State string    `json:"state"`
-	Under bool      `json:"rotating,omitempty"` // a new CA takes its place
+	State string    `json:"state"`              // a human-readable description
+	Under bool      `json:"rotating,omitempty"` // a new CA is replacing the previous one
 }
 
 // NodeInfo is a node for people.
 type NodeInfo struct {
 	Node
-	State     string   `json:"state"` // up, down, dead, witness
+	State     string   `json:"state" jsonschema:"enum=up,enum=down,enum=dead,enum=witness"`
 	CPUs      int      `json:"cpus"`
-	Memory    int64    `json:"memory"`
+	Memory    int64    `json:"memory"`      // bytes offered to VMs
 	Left      int64    `json:"memory_left"` // to place
 	Primaries int      `json:"primaries"`
 	Backups   int      `json:"backups"`
-	Self      bool     `json:"self,omitempty"`
-	Etcd      string   `json:"etcd,omitempty"`             // its member: voter or spare
-	Versions  []uint32 `json:"machine_versions,omitempty"` // that it can run
-	DiskSize  uint64   `json:"disk_size,omitempty"`        // bytes of the file system for replicated disks
+	Self      bool     `json:"self,omitempty"`                                    // this node answered the request
+	Etcd      string   `json:"etcd,omitempty" jsonschema:"enum=voter,enum=spare"` // what its member of etcd is
+	Versions  []uint32 `json:"machine_versions,omitempty"`                        // machine versions that the host can run
+	DiskSize  uint64   `json:"disk_size,omitempty"`                               // bytes of the file system for replicated disks
 	DiskFree  uint64   `json:"disk_free,omitempty"`
 
-	Health string `json:"health,omitempty"` // up, degraded, down or unknown; also of a witness
+	// Up, degraded, down or unknown; also of a witness.
+	Health string `json:"health,omitempty" jsonschema:"enum=up,enum=degraded,enum=down,enum=unknown"`
 
-	Maintenance Maintenance     `json:"maintenance,omitempty"`
-	Entrances   []RoutedAddress `json:"entrances,omitempty"` // of a host that is being evacuated: the addresses that may still arrive through it
+	Maintenance Maintenance `json:"maintenance,omitempty"` // of a host that is being evacuated; ready means safe to switch off
+	// Of a host that is being evacuated: the vm and address of each routed address that may still arrive through it.
+	Entrances []RoutedAddress `json:"entrances,omitempty" api:"opaque"`
 }
 
 // Maintenance says how far the evacuation of a host has come.
@@ -161,20 +163,20 @@ const (
 
 // Info is the daemon itself.
 type Info struct {
-	Name    string `json:"name"`
+	Name    string `json:"name"` // the host's name; empty if the host is not in a cluster yet
 	Cluster string `json:"cluster"`
-	Trouble string `json:"trouble,omitempty"`
-	Voters  int    `json:"etcd_voters"`
-	Heard   int    `json:"etcd_voters_heard"`
+	Trouble string `json:"trouble,omitempty"` // why the daemon cannot read the cluster's state
+	Voters  int    `json:"etcd_voters"`       // 0 for an external etcd
+	Heard   int    `json:"etcd_voters_heard"` // 0 for an external etcd
 
-	Health []Component `json:"health,omitempty"` // of the nodes, stores and switches
-	Tasks  []Task      `json:"tasks,omitempty"`  // that have not ended
+	Health []Component `json:"health,omitempty"` // the health of the nodes, stores and switches
+	Tasks  []Task      `json:"tasks,omitempty"`  // those that have not ended
 
-	Conditions Conditions `json:"conditions"` // of the cluster, without those of VMs; null from an older daemon
+	Conditions Conditions `json:"conditions" api:"nullable"` // of the cluster, without those of VMs; null from an older daemon
 	// TwoServers says that the cluster has a tie-breaker and no witness, so its VMs are paired at best.
 	TwoServers bool `json:"two_servers,omitempty"`
 
-	Advice *Advice `json:"advice,omitempty"` // if a VM is down, or this host has no quorum
+	Advice *Advice `json:"advice,omitempty"` // what to do first, if a VM is down or this host has no quorum
 }
 
 // BackupVersion is of the file. New fields are optional.
@@ -184,41 +186,43 @@ const BackupVersion = 1
 type Backup struct {
 	Version int               `json:"version"`
 	Made    time.Time         `json:"made"`
-	Cluster string            `json:"cluster"` // which it was
-	Epochs  map[string]uint64 `json:"epochs"`  // of VMs
-	VMs     []VM              `json:"vms"`
-	Tokens  []APIToken        `json:"tokens"` // of the API; what they hold is a hash
+	Cluster string            `json:"cluster"`             // the cluster that the backup was taken from
+	Epochs  map[string]uint64 `json:"epochs"`              // of VMs
+	VMs     []VM              `json:"vms" api:"opaque"`    // the definition of each VM
+	Tokens  []APIToken        `json:"tokens" api:"opaque"` // the API tokens, with the hashes of their secrets
 
 	Schedules map[string]Schedule `json:"schedules,omitempty"`   // of snapshots, by VM
-	Templates []string            `json:"templates,omitempty"`   // VMs that are some
+	Templates []string            `json:"templates,omitempty"`   // the names of the VMs that are templates
 	Copies    map[string]int      `json:"disk_copies,omitempty"` // by VM: how many hosts had its replicated disks
 
-	Variables map[string]Variables `json:"uefi_variables,omitempty"` // by VM
+	Variables map[string]Variables `json:"uefi_variables,omitempty"` // by VM: the flash with its UEFI variables, compressed with gzip
 
 	Verifications map[string]VerifyScheduleRequest `json:"verifications,omitempty"` // by VM, where they differ from the default
 
 	Outages map[string][][]byte `json:"outages,omitempty"` // by VM: its record of outages, as parts of JSON that are compressed with gzip
 
-	Origins []Origin `json:"origins,omitempty"` // this cluster, and those that it was recovered from
+	// This cluster and those that it was recovered from, with the addresses and public keys of their machines.
+	Origins []Origin `json:"origins,omitempty" api:"opaque"`
 
-	SecretItems []SecretItem `json:"secret_items,omitempty"` // what the cluster had, even if Secrets is empty
-	Secrets     string       `json:"secrets,omitempty"`      // BackupSecrets in JSON, encrypted with the operator's key
+	// The kind and name of each archive, fence device, address agent, notification target and secret of a check.
+	SecretItems []SecretItem `json:"secret_items,omitempty" api:"opaque"`
+	Secrets     string       `json:"secrets,omitempty"` // BackupSecrets in JSON, encrypted with the operator's key
 }
 
 // RestoreRequest makes one thing of a Backup again.
 type RestoreRequest struct {
-	Cluster string    `json:"cluster"` // Backup.Cluster
-	Start   bool      `json:"start,omitempty"`
-	Force   bool      `json:"force,omitempty"` // disconnect the old cluster's VM from its disks
-	Epoch   uint64    `json:"epoch,omitempty"` // of Backup.Epochs
-	VM      *VM       `json:"vm,omitempty"`
-	Token   *APIToken `json:"token,omitempty"`
+	Cluster string    `json:"cluster"`                      // the backup's `cluster` field
+	Start   bool      `json:"start,omitempty"`              // start the VM if it was meant to be running
+	Force   bool      `json:"force,omitempty"`              // disconnect the old cluster's VM from its disks, even if it is still running
+	Epoch   uint64    `json:"epoch,omitempty"`              // the VM's entry in the backup's `epochs`
+	VM      *VM       `json:"vm,omitempty" api:"opaque"`    // one entry of the backup's `vms`
+	Token   *APIToken `json:"token,omitempty" api:"opaque"` // one entry of the backup's `tokens`
 
 	Schedule *Schedule `json:"schedule,omitempty"`    // of the VM
-	Template bool      `json:"template,omitempty"`    // it is one
-	Copies   int       `json:"disk_copies,omitempty"` // of Backup.Copies
+	Template bool      `json:"template,omitempty"`    // the VM is a template
+	Copies   int       `json:"disk_copies,omitempty"` // the VM's entry in the backup's `disk_copies`
 
-	Variables Variables `json:"uefi_variables,omitempty"` // of Backup.Variables
+	Variables Variables `json:"uefi_variables,omitempty"` // the VM's entry in the backup's `uefi_variables`
 }
 
 // OnlyCopy is data that the cluster would lose with one host: no other host that is up has it.
@@ -256,11 +260,13 @@ func (c *Client) OnlyCopies(ctx context.Context, host string) (list []OnlyCopy, 
 
 // TokenRequest makes a token of the API.
 type TokenRequest struct {
-	Name    string `json:"name,omitempty"` // for people; default: its role
-	Role    Role   `json:"role"`
+	Name    string `json:"name,omitempty"` // a human-readable name; the default is the name of the role
+	Role    Role   `json:"role" jsonschema:"enum=view,enum=operate,enum=admin"`
 	Seconds int64  `json:"expires_in_seconds,omitempty"` // 0: never
 
-	NoConsole bool `json:"no_console,omitempty"` // an operator may not join consoles; an admin may in any case
+	// Forbids an operator to open consoles and screens, record VMs, attach disks from stores, move disks to stores and change the
+	// boot order.
+	NoConsole bool `json:"no_console,omitempty"`
 
 	Scope
 }
@@ -268,15 +274,15 @@ type TokenRequest struct {
 // MadeToken is a token that was made; its text is told this once.
 type MadeToken struct {
 	Token
-	Text string `json:"token"`
+	Text string `json:"token"` // the token itself, which is shown only once
 }
 
 // NodeChange changes what is wanted of a node; nil leaves a thing.
 type NodeChange struct {
-	Evacuation *string `json:"evacuation,omitempty"` // "", evacuate, force
+	Evacuation *string `json:"evacuation,omitempty" jsonschema:"enum=,enum=evacuate,enum=force"`
 	Cordoned   *bool   `json:"cordoned,omitempty"`
-	Dead       *bool   `json:"dead,omitempty"`        // an operator vouches that it has ended
-	AcceptRisk bool    `json:"accept_risk,omitempty"` // as in DeadRequest
+	Dead       *bool   `json:"dead,omitempty"`        // confirms that an unreachable host is off
+	AcceptRisk bool    `json:"accept_risk,omitempty"` // needed with dead if that host holds a tie-breaker
 }
 
 // Leave has the host forget its cluster.

@@ -13,18 +13,18 @@ import (
 
 // Condition is one finding about a VM or the cluster. Statuses, answers, exit codes, metrics and messages all follow from the conditions.
 type Condition struct {
-	ID       string        `json:"id"` // its kind, VM and subject, such as check-failing:db:redis
-	Kind     ConditionKind `json:"kind"`
+	ID       string        `json:"id"`   // its kind, VM and subject, such as check-failing:db:redis
+	Kind     ConditionKind `json:"kind"` // tandem explain lists the kinds
 	VM       string        `json:"vm,omitempty"`
 	Subject  string        `json:"subject,omitempty"` // such as a host, an address or a check
-	Severity Severity      `json:"severity"`
-	Since    time.Time     `json:"since,omitzero"` // zero in its first second or so
+	Severity Severity      `json:"severity" jsonschema:"enum=info,enum=warning,enum=critical,enum=unknown"`
+	Since    time.Time     `json:"since,omitzero"` // absent in its first second or so
 	Summary  string        `json:"summary"`        // one short line
 	Evidence string        `json:"evidence,omitempty"`
 	Remedy   string        `json:"remedy,omitempty"`
 
 	Host      string `json:"host,omitempty"`      // if it concerns only the copy on one host
-	Component string `json:"component,omitempty"` // the Component.Subject of what has failed
+	Component string `json:"component,omitempty"` // kind and name of the component that has failed
 	Cause     string `json:"cause,omitempty"`     // that of another component, whose failure explains this condition
 	Muted     *Mute  `json:"muted,omitempty"`
 }
@@ -110,9 +110,9 @@ func (s *Severity) UnmarshalText(b []byte) error {
 type Mute struct {
 	Condition string    `json:"condition"` // an ID, KIND:VM, KIND, or the name of a VM
 	Reason    string    `json:"reason"`
-	By        string    `json:"by,omitempty"`
-	Until     time.Time `json:"until,omitzero"`    // zero: until the condition ends
-	Warning   string    `json:"warning,omitempty"` // only in the answer to a request: why it may match nothing
+	By        string    `json:"by,omitempty"`      // the name of a token
+	Until     time.Time `json:"until,omitzero"`    // absent if it lasts until the condition ends
+	Warning   string    `json:"warning,omitempty"` // only in the answer to a request: why the mute may match nothing
 }
 
 func (m Mute) String() string {
@@ -128,8 +128,8 @@ func (m Mute) String() string {
 
 // MuteRequest mutes a condition.
 type MuteRequest struct {
-	Reason  string `json:"reason"`
-	Seconds int64  `json:"seconds,omitempty"` // 0: until the condition ends
+	Reason  string `json:"reason" jsonschema:"maxLength=200"`
+	Seconds int64  `json:"seconds,omitempty"` // at most a year; 0 for until the condition ends
 }
 
 // ConditionID joins the parts of an ID, so that it can be typed as one word.

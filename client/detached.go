@@ -10,7 +10,7 @@ import (
 type DetachedDisk struct {
 	Disk  string   `json:"disk"`
 	Size  uint64   `json:"size"`
-	Hosts []string `json:"hosts"` // whose copies were current at that time
+	Hosts []string `json:"hosts"` // the hosts whose copies were current when the disk was detached
 }
 
 // Keeps reports whether a disk, attached or detached, belongs to the VM, and the VM is not being deleted.

@@ -12,8 +12,8 @@ import (
 type DiskChange struct {
 	At   time.Time `json:"at"`
 	Slot int       `json:"slot"`
-	Old  string    `json:"old,omitempty"` // address; empty if the disk was attached
-	New  string    `json:"new,omitempty"` // address; empty if the disk was detached
+	Old  string    `json:"old,omitempty"` // the address before; absent if the disk was attached
+	New  string    `json:"new,omitempty"` // the address afterwards; absent if the disk was detached
 	// Returned says that an attached disk is one that was detached from this VM, with its data.
 	Returned bool `json:"returned,omitempty"`
 }

@@ -20,26 +20,26 @@ func (c DiskCopy) Usable() bool {
 
 // ResizeRequest makes a disk of a running VM larger.
 type ResizeRequest struct {
-	Slot  int    `json:"slot"`
+	Slot  int    `json:"slot"` // Number of the disk; the first one is 0.
 	Bytes uint64 `json:"bytes"`
 }
 
 // AttachRequest puts a disk into an empty drive of a VM.
 type AttachRequest struct {
-	Disk  Disk   `json:"disk"`            // nbd://HOST:PORT/EXPORT, replicated for a new disk, or replicated:ID of a detached one
-	Bytes uint64 `json:"bytes,omitempty"` // of a new replicated disk
-	Slot  *int   `json:"slot,omitempty"`  // default: the first empty drive
+	Disk  Disk   `json:"disk"`            // replicated for a new disk, replicated:ID of a detached one, or nbd://HOST:PORT/EXPORT
+	Bytes uint64 `json:"bytes,omitempty"` // size of a new replicated disk
+	Slot  *int   `json:"slot,omitempty"`  // Number of an empty drive; the first one if it is left out.
 }
 
 // DetachRequest takes a disk out of a VM; its data stay where they are.
 type DetachRequest struct {
-	Slot int `json:"slot"`
+	Slot int `json:"slot"` // Number of the disk; the first one is 0.
 }
 
 // DiskCopy is the state of one host's copies of a VM's replicated disks.
 type DiskCopy struct {
 	Host     string    `json:"host"`
-	State    string    `json:"state"`
+	State    string    `json:"state" jsonschema:"enum=current,enum=following,enum=synchronizing,enum=stale,enum=incomplete"`
 	HostDown bool      `json:"host_down,omitempty"`
 	Done     uint64    `json:"done,omitempty"` // bytes, while synchronizing
 	Total    uint64    `json:"total,omitempty"`
@@ -61,15 +61,15 @@ const DiskSetAside = "set aside"
 
 // ReplicatedFile is one host's copy of one replicated disk.
 type ReplicatedFile struct {
-	Disk string `json:"disk"`
-	VM   string `json:"vm"`             // that has it, or had it
+	Disk string `json:"disk"`           // replicated:ID
+	VM   string `json:"vm"`             // the VM that has or had the disk
 	Slot *int   `json:"slot,omitempty"` // if it is attached
 	Host string `json:"host"`
 	Path string `json:"path"`
 	Size uint64 `json:"size"` // bytes
-	Used uint64 `json:"used"`
+	Used uint64 `json:"used"` // bytes that the sparse file takes
 	// State is that of a DiskCopy if the disk is attached. Otherwise it is in use, detached, unused, set aside or deleting.
-	State string `json:"state"`
+	State string `json:"state" jsonschema:"enum=current,enum=following,enum=synchronizing,enum=stale,enum=incomplete,enum=in use,enum=detached,enum=unused,enum=set aside,enum=deleting"`
 }
 
 // StaleStartRequest starts a VM from a copy of its replicated disks that is not current.
@@ -80,7 +80,7 @@ type StaleStartRequest struct {
 
 // StaleStart is the answer.
 type StaleStart struct {
-	Loss string `json:"loss"` // for people
+	Loss string `json:"loss"` // a human-readable description of what is lost
 }
 
 // VerifyRequest starts a verification.
@@ -91,14 +91,14 @@ type VerifyRequest struct {
 
 // VerifyScheduleRequest says how often a VM's disks are verified without a request.
 type VerifyScheduleRequest struct {
-	Every int64  `json:"every_seconds"`  // 0: never
+	Every int64  `json:"every_seconds"`  // 0 for never
 	Rate  uint64 `json:"rate,omitempty"` // bytes a second on each host
 }
 
 // Verification is the schedule by which a VM's replicated disks are verified, and the outcome.
 type Verification struct {
-	Every     int64      `json:"every_seconds"` // 0: never
-	Rate      uint64     `json:"rate"`
+	Every     int64      `json:"every_seconds"`        // 0 for never
+	Rate      uint64     `json:"rate"`                 // bytes a second on each host
 	IsDefault bool       `json:"is_default,omitempty"` // nobody has changed the schedule
 	Next      time.Time  `json:"next,omitzero"`
 	Newest    *VerifyRun `json:"newest,omitempty"`    // it may be in progress, or have been aborted
@@ -122,7 +122,7 @@ func (c *Client) ScheduleVerifying(ctx context.Context, vm string, q VerifySched
 
 // DiskMoveRequest moves a disk of a VM.
 type DiskMoveRequest struct {
-	Slot int  `json:"slot"`
+	Slot int  `json:"slot"` // The first disk is 0
 	Disk Disk `json:"disk"` // nbd://HOST:PORT/EXPORT, whose contents are lost, or replicated
 }
 

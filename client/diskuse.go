@@ -35,7 +35,7 @@ func (u Use) Reason() string {
 
 // DiskUse is the answer to the question whether a disk can be detached safely.
 type DiskUse struct {
-	Use Use `json:"use"`
+	Use Use `json:"use"` // none, root, mounted or unknown
 }
 
 // DiskUse asks how a VM's guest uses one of its disks. Daemons before 0.5.0 lack the route.

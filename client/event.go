@@ -8,19 +8,23 @@ import (
 
 // Event is one thing that happened to a VM, and why.
 type Event struct {
-	Time  time.Time `json:"time"`
-	Node  string    `json:"node"`
-	Kind  string    `json:"kind"` // action, state, live, process, asked, …
-	Text  string    `json:"text"`
-	Epoch uint64    `json:"epoch,omitempty"`
+	Time time.Time `json:"time"`
+	Node string    `json:"node"`
+	// Asked, action, outcome, process, moved, trouble, outage, recovered; of a copy: state, live, restarted, exit, crash,
+	// operation, diverged.
+	Kind  string `json:"kind"`
+	Text  string `json:"text"`
+	Epoch uint64 `json:"epoch,omitempty"`
 
-	Subject string `json:"subject,omitempty"` // of an outage or a recovery, such as "store 10.0.0.9:10809"
+	Subject string `json:"subject,omitempty"` // for an outage or a recovery: the kind and name of the component
 
-	From   string `json:"from,omitempty"`   // the state that a copy has left
-	To     string `json:"to,omitempty"`     // and the one that it has entered
-	Peer   string `json:"peer,omitempty"`   // the host of the backup whose state that is
-	Cause  string `json:"cause,omitempty"`  // for programs; docs/reference/api.md lists the causes
-	Detail string `json:"detail,omitempty"` // the part of Text that says why the state has changed
+	From string `json:"from,omitempty"` // the state that a copy has left
+	To   string `json:"to,omitempty"`   // and the one that it has entered
+	Peer string `json:"peer,omitempty"` // the host of the backup that an event of the kind follower is about
+	// Of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset,
+	// shutdown or test-failover; of trouble: snapshot-failed; of an action: cold-restart.
+	Cause  string `json:"cause,omitempty"`
+	Detail string `json:"detail,omitempty"` // the part of the text that says why the state has changed
 
 	// PauseMillis is how long clients were not answered, in the event that ends a failover, a move or the loss of a backup.
 	PauseMillis int64 `json:"pause_ms,omitempty"`

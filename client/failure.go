@@ -28,9 +28,11 @@ func (f Failure) Unwrap() error { return f.Err }
 
 // ProblemBody is the body of an answer that is not good.
 type ProblemBody struct {
-	Error string `json:"error"`
-	Code  Reason `json:"code,omitempty"`
-	Role  *Role  `json:"role,omitempty"`
+	Error string `json:"error"` // a human-readable message
+	// For programs: no-such-vm, no-such-node, no-such-route and the like, out-of-scope, vm-exists, needs-confirmation, not-yet,
+	// filling-failed, task-conflict, deletion-protected, or else the name of the status, such as conflict.
+	Code Reason `json:"code,omitempty"`
+	Role *Role  `json:"role,omitempty" jsonschema:"enum=view,enum=operate,enum=admin"`
 }
 
 // Problem reads what Tell has written.

@@ -78,15 +78,15 @@ func (m *FileMode) UnmarshalText(text []byte) error {
 
 // GuestFile is a file of any type on a guest's disks.
 type GuestFile struct {
-	Name     GuestName `json:"name"`
+	Name     GuestName `json:"name"` // A backslash is doubled, and what is not printable UTF-8 is escaped as in Go, such as M\xfcller.
 	Type     FileType  `json:"type,omitempty"`
 	Size     int64     `json:"size"`
-	Mode     FileMode  `json:"mode"`
-	UID      uint32    `json:"uid"`
-	GID      uint32    `json:"gid"`
+	Mode     FileMode  `json:"mode"` // octal, such as 0644
+	UID      uint32    `json:"uid" api:"int64"`
+	GID      uint32    `json:"gid" api:"int64"`
 	Owner    GuestName `json:"owner,omitempty"` // by the guest's /etc/passwd
 	Group    GuestName `json:"group,omitempty"`
-	Links    uint32    `json:"links"`
+	Links    uint32    `json:"links" api:"int64"`
 	Modified time.Time `json:"modified,omitzero"`
 	Accessed time.Time `json:"accessed,omitzero"`
 	Changed  time.Time `json:"changed,omitzero"`
@@ -102,7 +102,7 @@ type GuestFile struct {
 type GuestListing struct {
 	Time     time.Time   `json:"time"`
 	Path     GuestName   `json:"path"` // without symbolic links
-	Type     FileType    `json:"type"` // of the path
+	Type     FileType    `json:"type"` // of the path; unless it is a directory, it is the only file
 	Files    []GuestFile `json:"files"`
 	Warnings []string    `json:"warnings,omitempty"`
 }

@@ -14,7 +14,7 @@ type GuestInfo struct {
 	HostName    string            `json:"host_name,omitempty"`
 	System      string            `json:"system,omitempty"`
 	Kernel      string            `json:"kernel,omitempty"`
-	Addresses   []string          `json:"addresses,omitempty"` // with their prefix lengths
+	Addresses   []string          `json:"addresses,omitempty"` // IPv4 and IPv6 with their prefix lengths
 	FileSystems []GuestFileSystem `json:"file_systems,omitempty"`
 }
 

@@ -10,20 +10,20 @@ import (
 // HardwareChange is a change of a VM that can be made while it runs. It is stored in the VM's record before anything else
 // happens, and becomes part of the Spec once the guest has it.
 type HardwareChange struct {
-	ID      string     `json:"id"`
-	Kind    ChangeKind `json:"kind"`
-	Host    string     `json:"host"`              // that has taken the request
-	By      string     `json:"by,omitempty"`      // the token that has asked
-	Request string     `json:"request,omitempty"` // see VM.Requests
+	ID      string     `json:"id" api:"optional"`
+	Kind    ChangeKind `json:"kind" api:"optional"`
+	Host    string     `json:"host" api:"optional"` // that has taken the request
+	By      string     `json:"by,omitempty"`        // the token that has asked
+	Request string     `json:"request,omitempty"`   // see VM.Requests
 
-	Slot     int    `json:"slot"`               // of a disk; or the number of a CD-ROM drive or a network card
-	Disk     Disk   `json:"disk,omitempty"`     // that is attached, detached or resized
-	Bytes    uint64 `json:"bytes,omitempty"`    // of that disk, or of memory
-	New      bool   `json:"new,omitempty"`      // the disk is a replicated one that has to be created
-	Returned bool   `json:"returned,omitempty"` // see DiskChange
-	File     string `json:"file,omitempty"`     // of a disc, or EmptyDrive
-	Sum      string `json:"sum,omitempty"`      // that file's SHA-256
-	Down     bool   `json:"down,omitempty"`     // of a link
+	Slot     int    `json:"slot" api:"optional"` // of a disk, or the number of a CD-ROM drive or a network card
+	Disk     Disk   `json:"disk,omitempty"`      // that is attached, detached or resized
+	Bytes    uint64 `json:"bytes,omitempty"`     // of that disk, or of memory
+	New      bool   `json:"new,omitempty"`       // the disk is a replicated one that has to be created
+	Returned bool   `json:"returned,omitempty"`  // see DiskChange
+	File     string `json:"file,omitempty"`      // of a disc, or EmptyDrive
+	Sum      string `json:"sum,omitempty"`       // that file's SHA-256
+	Down     bool   `json:"down,omitempty"`      // of a link
 
 	Holders []string `json:"-"` // of a disk that is detached: see DetachedDisk.Hosts
 

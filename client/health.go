@@ -12,11 +12,14 @@ import (
 
 // Component is something that VMs depend on, and its state.
 type Component struct {
-	Kind    string    `json:"kind"`
-	Name    string    `json:"name"`              // of a host, HOST:PORT of a store or switch, VM/SLOT of a disk
-	Machine string    `json:"machine,omitempty"` // that runs a store or switch: a node's name, or else an address
-	Host    string    `json:"host,omitempty"`    // that has it, if every host has one of its own
-	State   string    `json:"state"`
+	// The last four are listed only while they have failed.
+	Kind string `json:"kind" jsonschema:"enum=host,enum=witness,enum=etcd,enum=store,enum=switch,enum=link,enum=bridge,enum=uplink,enum=drive,enum=disk,enum=service,enum=guest,enum=tap,enum=address"`
+	// A node's name, HOST:PORT of a store or switch, BRIDGE on HOST, for ADDRESS on HOST of an uplink, VM/SLOT of a disk, or a
+	// guest's VM; empty for etcd.
+	Name    string    `json:"name"`
+	Machine string    `json:"machine,omitempty"` // the machine that runs a store or switch: a node's name, or else an address
+	Host    string    `json:"host,omitempty"`    // the host that has it, if every host has one of its own
+	State   string    `json:"state" jsonschema:"enum=up,enum=degraded,enum=down,enum=unknown"`
 	Since   time.Time `json:"since,omitzero"`   // when it failed or recovered, if that is known
 	Detail  string    `json:"detail,omitempty"` // what is wrong
 	Cause   string    `json:"cause,omitempty"`  // kind and name of another component whose failure explains this one

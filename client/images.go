@@ -9,9 +9,9 @@ type ImageInfo struct {
 	Name     string `json:"name"`
 	Host     string `json:"host"`
 	Arch     string `json:"architecture,omitempty"`
-	Source   string `json:"source,omitempty"` // what it was made of
-	DiskSize int64  `json:"disk_size"`        // bytes
-	Problem  string `json:"problem,omitempty"`
+	Source   string `json:"source,omitempty"`  // what it was made of
+	DiskSize int64  `json:"disk_size"`         // in bytes
+	Problem  string `json:"problem,omitempty"` // why it cannot be used
 }
 
 // Images lists the images of all hosts that answer.

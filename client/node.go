@@ -10,39 +10,40 @@ import (
 
 // Node is a member of the cluster.
 type Node struct {
-	Name       string    `json:"name"`
-	Address    string    `json:"address"`
-	Join       string    `json:"join,omitempty"` // HOST:PORT where others join
-	Domain     string    `json:"domain,omitempty"`
-	Labels     []string  `json:"labels,omitempty"`
-	Witness    bool      `json:"witness,omitempty"` // has no VMs
-	Member     uint64    `json:"member,omitempty"`  // of the embedded etcd
-	Joined     time.Time `json:"joined"`
-	Evacuation string    `json:"evacuation,omitempty"` // empty, evacuate or force
-	Cordoned   bool      `json:"cordoned,omitempty"`
-	Dead       string    `json:"dead,omitempty"` // the Alive.Boot that an operator vouches has ended
+	Name    string    `json:"name"`
+	Address string    `json:"address"`
+	Join    string    `json:"join,omitempty"`   // HOST:PORT at which this node accepts joining hosts
+	Domain  string    `json:"domain,omitempty"` // failure domain
+	Labels  []string  `json:"labels,omitempty"`
+	Witness bool      `json:"witness,omitempty"`                // the node votes in etcd and runs no VMs
+	Member  uint64    `json:"member,omitempty" api:"no-format"` // the node's member ID in the embedded etcd
+	Joined  time.Time `json:"joined"`
+	// Empty, evacuate or force.
+	Evacuation string `json:"evacuation,omitempty" jsonschema:"enum=,enum=evacuate,enum=force"`
+	Cordoned   bool   `json:"cordoned,omitempty"` // the host gets no new copies
+	Dead       string `json:"dead,omitempty"`     // set when an operator has confirmed that the host is off
 
-	Reboot *Reboot `json:"reboot,omitempty"`
+	Reboot *Reboot `json:"reboot,omitempty"` // present during a planned reboot, for at most 15 minutes after the machine's return
 
-	Certificate Certificate `json:"certificate"`
+	Certificate Certificate `json:"certificate"`       // the certificate that the host presents to other hosts; digests are SHA-256
 	Program     string      `json:"program,omitempty"` // version of its daemon
-	Release     Release     `json:"release,omitempty"` // of its daemon; 0 for 0.6 and earlier
+	Release     Release     `json:"release,omitempty"` // 7 for release 0.7, and so on; absent for 0.6 and earlier
 
 	MachineKey string `json:"machine_key,omitempty"` // the public key that it keeps through all rotations; empty before release 0.10
 
-	Links []netip.AddrPort `json:"links,omitempty"` // where its daemon answers probes, on one network or two
+	Links []netip.AddrPort `json:"links,omitempty"` // HOST:PORT at which its daemon answers probes, on one network or two
 
 	FlushSeconds float64 `json:"flush_seconds,omitempty"` // how long a flush of its etcd member has lately taken
 }
 
 // Certificate is what a node shows to the others.
 type Certificate struct {
-	Key    string `json:"key"`    // SHA-256 of its public key
-	Issuer string `json:"issuer"` // SHA-256 of its CA's certificate
-	Trusts string `json:"trusts"` // the CAs that etcd goes by there: SHA-256 of Trust.CA
-	Until  int64  `json:"until"`  // Unix time
+	Key    string `json:"key" api:"optional"`             // SHA-256 of its public key
+	Issuer string `json:"issuer" api:"optional"`          // SHA-256 of its CA's certificate
+	Trusts string `json:"trusts" api:"optional"`          // the CAs that etcd goes by there: SHA-256 of Trust.CA
+	Until  int64  `json:"until" api:"optional,no-format"` // Unix time
 
-	Renew int64 `json:"renew,omitempty"` // Unix time from which its daemon tries to renew it; 0 before release 0.8
+	Renew int64 `json:"renew,omitempty" api:"no-format"` // Unix time from which its daemon tries to renew it; 0 before release 0.8
 }
 
 // Release numbers the releases from 0.7 on, so that a cluster knows what all its daemons understand.

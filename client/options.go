@@ -7,9 +7,9 @@ import "context"
 // ClusterOptions are the settings of a whole cluster.
 type ClusterOptions struct {
 	// TieBreaker lets the primaries of two servers continue alone while there is no witness.
-	TieBreaker bool `json:"tie_breaker"`
+	TieBreaker bool `json:"tie_breaker" api:"optional"`
 	// MeteredWitness sends the witness less, at the price of slower elections.
-	MeteredWitness bool `json:"metered_witness"`
+	MeteredWitness bool `json:"metered_witness" api:"optional"`
 }
 
 // OptionsChange changes those ClusterOptions that are not nil.

@@ -10,9 +10,9 @@ type Pins struct {
 	Kernel      string `json:"kernel,omitempty"`
 	Initrd      string `json:"initrd,omitempty"`
 	Firmware    string `json:"firmware,omitempty"`
-	CDROM       string `json:"cdrom,omitempty"`
-	SecondCDROM string `json:"second_cdrom,omitempty"`
-	Seed        string `json:"seed,omitempty"` // cloud-init's disk, which becomes the VM's last device
+	CDROM       string `json:"cdrom,omitempty"`        // hash of the ISO image in the CD-ROM drive
+	SecondCDROM string `json:"second_cdrom,omitempty"` // the same for the second drive
+	Seed        string `json:"seed,omitempty"`         // cloud-init's disk, which becomes the VM's last device
 
 	SlowBoot bool `json:"slow_boot,omitempty"` // the image's first boot may take minutes
 
@@ -23,5 +23,5 @@ type Pins struct {
 	DiskUsed uint64 `json:"disk_used,omitempty"` // bytes that are not holes
 
 	// The sizes of the image's further disks in bytes, or 0. DiskUsed includes them. An array keeps Pins comparable.
-	MoreDisks [21]uint64 `json:"more_disks,omitzero"`
+	MoreDisks [21]uint64 `json:"more_disks,omitzero" api:"int64"`
 }

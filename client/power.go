@@ -6,8 +6,10 @@ import "context"
 
 // ShutdownRequest shuts guests down: all of the cluster for a power cut, or those that can't leave a host before its reboot.
 type ShutdownRequest struct {
-	Timeout     int64 `json:"timeout_seconds,omitempty"`      // for each guest, after which it is powered off; default: 120
-	MoveTimeout int64 `json:"move_timeout_seconds,omitempty"` // before a reboot: for all moves; default: 120
+	// For each guest, after which it is powered off; the default is 120.
+	Timeout int64 `json:"timeout_seconds,omitempty" jsonschema:"maximum=3600" api:"no-format"`
+	// Before a reboot, for all moves; the default is 120.
+	MoveTimeout int64 `json:"move_timeout_seconds,omitempty" jsonschema:"maximum=3600" api:"no-format"`
 }
 
 // Outcome says what has become of a VM.

@@ -4,8 +4,8 @@ package client
 
 // Progress counts the bytes of data that are copied. Holes are not counted.
 type Progress struct {
-	Done  uint64 `json:"done_bytes,omitempty"`
-	Total uint64 `json:"total_bytes,omitempty"` // 0 while it is unknown
+	Done  uint64 `json:"done_bytes,omitempty"`  // Progress of taking it, or else of the copy to `copying_to`. Holes are not counted.
+	Total uint64 `json:"total_bytes,omitempty"` // Absent while it is unknown.
 }
 
 // Percent is 0 to 99: work that is still reported has not ended.

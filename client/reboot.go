@@ -8,7 +8,7 @@ import (
 
 // Reboot says that a machine is being shut down or rebooted on purpose.
 type Reboot struct {
-	Since time.Time `json:"since"`
+	Since time.Time `json:"since" api:"optional"`
 	Boot  string    `json:"boot,omitempty"` // of the daemon that was told so; empty once the machine is back
 }
 

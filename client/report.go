@@ -43,9 +43,9 @@ const (
 type Seconds struct {
 	Served     float64 `json:"served"`
 	Down       float64 `json:"down"`
-	Off        float64 `json:"off"`
+	Off        float64 `json:"off"` // on purpose
 	Unobserved float64 `json:"unobserved"`
-	Protected  float64 `json:"protected"` // a part of Served
+	Protected  float64 `json:"protected"` // a part of `served`
 }
 
 // Expected is the time in which the VM should have served.
@@ -53,7 +53,7 @@ func (s Seconds) Expected() float64 { return s.Served + s.Down + s.Unobserved }
 
 // ReportDay is one day of an Availability.
 type ReportDay struct {
-	Date    string  `json:"date"` // such as 2027-01-31
+	Date    string  `json:"date" jsonschema:"format=date"` // such as 2027-01-31
 	Seconds Seconds `json:"seconds"`
 }
 
@@ -63,7 +63,7 @@ type Outage struct {
 	To      time.Time    `json:"to"`
 	State   ServiceState `json:"state"`
 	Seconds float64      `json:"seconds"`          // less than its length if it stands for several short outages
-	Causes  []Cause      `json:"causes,omitempty"` // in the order in which they were seen
+	Causes  []Cause      `json:"causes,omitempty"` // kinds of conditions or of pauses, `copies-lost` or `intermittent`
 	Ongoing bool         `json:"ongoing,omitempty"`
 }
 
@@ -123,5 +123,5 @@ func (c *Client) RestoreOutages(ctx context.Context, vm string, parts [][]byte) 
 
 // OutagesRequest restores a part of a VM's record of outages.
 type OutagesRequest struct {
-	Part []byte `json:"part"`
+	Part []byte `json:"part"` // one item of the VM's entry in the backup's `outages`
 }

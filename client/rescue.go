@@ -9,18 +9,18 @@ import (
 
 // DeadRequest confirms that machines are off, and asks for all the steps that let their VMs continue.
 type DeadRequest struct {
-	Off        []string `json:"off"`
+	Off        []string `json:"off"`                   // names of the machines that are off
 	DryRun     bool     `json:"dry_run,omitempty"`     // only check the request, and say what would happen
-	AcceptRisk bool     `json:"accept_risk,omitempty"` // needed if Rescue.Risk is not empty
+	AcceptRisk bool     `json:"accept_risk,omitempty"` // needed if the answer to a dry run has a risk
 	FromStale  bool     `json:"from_stale,omitempty"`  // also start the VMs whose fate is FateStale
-	StaleVMs   []string `json:"stale_vms,omitempty"`   // limits FromStale to these VMs
+	StaleVMs   []string `json:"stale_vms,omitempty"`   // limits from_stale to these VMs
 }
 
 // Rescue says what a DeadRequest has done, or would do.
 type Rescue struct {
 	Continued
-	Risk string     `json:"risk,omitempty"` // what happens if a machine is not really off
-	VMs  []Forecast `json:"vms"`            // that should run, and depend on the lost machines
+	Risk string     `json:"risk,omitempty"`     // what happens if a machine is not really off
+	VMs  []Forecast `json:"vms" api:"nullable"` // that should run, and depend on the lost machines
 }
 
 // Forecast is what becomes of one VM.
@@ -52,7 +52,7 @@ func (c *Client) Dead(ctx context.Context, q DeadRequest) (r Rescue, err error) 
 type Advice struct {
 	Down    []string `json:"down,omitempty"` // the VMs that should run, and serve no client as far as this host can see
 	Text    string   `json:"text"`
-	Command string   `json:"command,omitempty"` // which Text leads up to
+	Command string   `json:"command,omitempty"` // which the text leads up to
 }
 
 // String is one line.

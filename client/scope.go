@@ -16,8 +16,8 @@ import (
 //
 // Its lists hold patterns of names, in which * stands for any characters.
 type Scope struct {
-	VMs    []string `json:"vms,omitempty"`
-	Images []string `json:"images,omitempty"` // that its VMs may boot, besides those that match VMs
+	VMs    []string `json:"vms,omitempty"`    // limits the token to the VMs whose names match a pattern, in which * stands for any characters
+	Images []string `json:"images,omitempty"` // patterns of the images from which a limited token may create VMs, besides those that match vms
 }
 
 const maxPatterns = 32

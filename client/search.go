@@ -14,11 +14,11 @@ import (
 type FileVersion struct {
 	Time      time.Time `json:"time"`
 	State     FileState `json:"state"`
-	AfterGap  bool      `json:"after_gap,omitempty"` // it came about at a time that the archive lacks
+	AfterGap  bool      `json:"after_gap,omitempty"` // It came about at a time that the archive lacks.
 	Cut       bool      `json:"cut,omitempty"`       // of the first one: the history before it was not searched
 	Directory bool      `json:"directory,omitempty"`
-	Size      uint64    `json:"size"`
-	SHA256    string    `json:"sha256,omitempty"` // of the content, or of a directory's names
+	Size      uint64    `json:"size" api:"no-format"`
+	SHA256    string    `json:"sha256,omitempty"` // Of the content, or of a directory's names.
 }
 
 // FileState says how a version differs from the one before.

@@ -10,7 +10,7 @@ import (
 // SecretRequest stores a password for a VM's checks. No route returns it.
 type SecretRequest struct {
 	Name  string `json:"name"`
-	Value string `json:"value"`
+	Value string `json:"value"` // one line of at most 1024 bytes
 }
 
 func secretsPath(vm string) string { return "/vms/" + url.PathEscape(vm) + "/secrets" }

@@ -10,5 +10,5 @@ import (
 type Snapshot struct {
 	Name  string    `json:"name"`
 	Taken time.Time `json:"taken"`
-	Bytes int64     `json:"bytes"` // that it takes of its file system
+	Bytes int64     `json:"bytes"` // The space that the snapshot takes in its host's file system.
 }

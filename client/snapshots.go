@@ -13,25 +13,25 @@ import (
 // Schedule has snapshots of a VM taken by themselves.
 type Schedule struct {
 	Every   int64     `json:"every_seconds"`
-	Keep    int       `json:"keep"`
+	Keep    int       `json:"keep"` // how many of the newest scheduled snapshots are kept
 	Next    time.Time `json:"next"`
-	Taken   []string  `json:"taken,omitempty"`   // names of those that it has, the oldest first
-	Trouble string    `json:"trouble,omitempty"` // of the last one
+	Taken   []string  `json:"taken,omitempty"`   // names of the existing scheduled snapshots, the oldest first
+	Trouble string    `json:"trouble,omitempty"` // why the last scheduled snapshot failed
 }
 
 // SnapshotInfo is a snapshot, or one that is being taken, or that was given up last.
 type SnapshotInfo struct {
 	Snapshot
 	Host  string   `json:"host"`            // one of Hosts: the one that was asked, if it has a copy
-	Path  string   `json:"path"`            // there
-	Hosts []string `json:"hosts,omitempty"` // that answer and have a whole copy
-	State string   `json:"state"`           // SnapshotWhole, SnapshotTaking or SnapshotFailed
-	Error string   `json:"error,omitempty"` // why it was given up
+	Path  string   `json:"path"`            // The path on `host`, for tandem run --snapshot.
+	Hosts []string `json:"hosts,omitempty"` // The reachable hosts that have a complete copy; `host` is one of them.
+	State string   `json:"state" jsonschema:"enum=whole,enum=taking,enum=failed"`
+	Error string   `json:"error,omitempty"` // Why the snapshot failed.
 
 	Progress         // of taking it, or else of the copy to CopyingTo
-	CopyingTo string `json:"copying_to,omitempty"`
-	CopyError string `json:"copy_error,omitempty"` // why only one host has it
-	Temporary bool   `json:"temporary,omitempty"`  // it is deleted once a clone is made of it
+	CopyingTo string `json:"copying_to,omitempty"` // The host that is making the second copy.
+	CopyError string `json:"copy_error,omitempty"` // Why only one host has it.
+	Temporary bool   `json:"temporary,omitempty"`  // It was taken for a clone, is not copied, and is deleted when the clone is made.
 }
 
 // States of a SnapshotInfo.
@@ -53,15 +53,15 @@ func SnapshotPath(vm, name string) string {
 
 // ScheduleRequest has snapshots of a VM taken by themselves.
 type ScheduleRequest struct {
-	Every int64      `json:"every_seconds"`
-	Keep  int        `json:"keep"`            // the newest so many of them
-	First *time.Time `json:"first,omitempty"` // default: now
+	Every int64      `json:"every_seconds" jsonschema:"minimum=60"`
+	Keep  int        `json:"keep" jsonschema:"minimum=1,maximum=1000"` // the newest so many of them
+	First *time.Time `json:"first,omitempty"`                          // default: now
 }
 
 // RestoreSnapshotRequest has a VM's disks hold what they held in a snapshot.
 type RestoreSnapshotRequest struct {
-	Stop  bool `json:"stop,omitempty"`  // pull the plug if it runs
-	Start bool `json:"start,omitempty"` // afterwards, though it was off
+	Stop  bool `json:"stop,omitempty"`  // power the VM off immediately if it is running
+	Start bool `json:"start,omitempty"` // start the VM afterwards, even if it was off
 
 	// Resume has the VM go on with what was running then: with the snapshot's memory, and no boot.
 	Resume bool `json:"resume,omitempty"`
@@ -108,10 +108,10 @@ func (q ImportRequest) query() url.Values {
 type Imported struct {
 	VM       string   `json:"vm"`
 	Snapshot string   `json:"snapshot"`
-	Host     string   `json:"host"`               // that has the snapshot
-	Existed  bool     `json:"existed,omitempty"`  // the cluster had the snapshot already, and kept its own
+	Host     string   `json:"host"`               // A host that has the snapshot.
+	Existed  bool     `json:"existed,omitempty"`  // The cluster had the snapshot already, and kept its own.
 	Created  bool     `json:"created,omitempty"`  // the VM; its disks are being filled
-	Network  string   `json:"network,omitempty"`  // of the VM that was created
+	Network  string   `json:"network,omitempty"`  // The network of the VM that was created.
 	Warnings []string `json:"warnings,omitempty"` // for people
 
 	MoreNetworks []string `json:"more_networks,omitempty"` // of the created VM's cards after the first

@@ -11,13 +11,13 @@ import (
 
 // VMEvent is what happened to a VM, on the stream.
 type VMEvent struct {
-	VM string `json:"vm"`
+	VM string `json:"vm"` // empty for an event of the cluster
 	Event
 }
 
 // Gone names what is no more, on the stream: a VM or a node.
 type Gone struct {
-	Kind string `json:"kind"`
+	Kind string `json:"kind" jsonschema:"enum=vm,enum=node"`
 	Name string `json:"name"`
 }
 
@@ -27,12 +27,12 @@ type Sample struct {
 	VM      string    `json:"vm"`
 	Node    string    `json:"node"`
 	Epoch   uint64    `json:"epoch"`
-	State   string    `json:"state"`
+	State   string    `json:"state"` // the primary's state
 	Lag     float64   `json:"execution_lag_seconds"`
 	LogRate float64   `json:"log_bytes_per_second"`
-	Delay   float64   `json:"output_delay_seconds"` // mean, of outputs released meanwhile
+	Delay   float64   `json:"output_delay_seconds"` // the mean delay of the outputs that were released during this sample
 	Outputs float64   `json:"outputs_per_second"`
-	Share   float64   `json:"cpu_share"`
+	Share   float64   `json:"cpu_share"` // share of one CPU that flow control allows the guest
 
 	// Protected is what ft status would say, which takes more than a backup in lockstep. Daemons of
 	// older versions leave it out.
@@ -45,9 +45,10 @@ type Sample struct {
 	DiskWritten *float64 `json:"guest_disk_written_bytes_per_second,omitempty"`
 	Received    *float64 `json:"guest_network_received_bytes_per_second,omitempty"`
 	Sent        *float64 `json:"guest_network_sent_bytes_per_second,omitempty"`
-	Answers     *bool    `json:"service_answers,omitempty"` // somebody does at the VM's service port
+	// Whether the VM's service_port accepts connections; absent if no port is set or it has not been checked yet.
+	Answers *bool `json:"service_answers,omitempty"`
 
-	Checkpoints *CheckpointSample `json:"checkpoints,omitempty"` // of a VM on KVM, if it has taken some
+	Checkpoints *CheckpointSample `json:"checkpoints,omitempty"` // The checkpoints of a VM on KVM, with their mean pause and compressed size.
 }
 
 // CheckpointSample describes the checkpoints of a Sample.
@@ -64,15 +65,15 @@ type Tick struct {
 
 // History is how a VM did.
 type History struct {
-	Step   float64 `json:"step_seconds"` // from point to point; where one is missing the VM was off
+	Step   float64 `json:"step_seconds"` // the time between points; a point is missing if the VM was off
 	Points []Past  `json:"points"`
 }
 
 // Past is how a VM did for a while, in the figures of a Sample. What is not known is left
 // out.
 type Past struct {
-	Time    time.Time          `json:"time"`    // when it began
-	Covered float64            `json:"seconds"` // of which the figures tell
+	Time    time.Time          `json:"time"`    // the start of the period
+	Covered float64            `json:"seconds"` // how many seconds of the period were measured
 	Mean    map[string]float64 `json:"mean"`
 	Most    map[string]float64 `json:"most"`
 }

@@ -15,28 +15,31 @@ import (
 
 // Task is long work of a cluster, under way or ended.
 type Task struct {
-	ID    string    `json:"id"`
+	ID string `json:"id"`
+	// Create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, fence-test, rewind,
+	// archive-verify, archive-fetch, put-back, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added.
 	Kind  TaskKind  `json:"kind"`
 	VM    string    `json:"vm,omitempty"`
-	Of    string    `json:"of,omitempty"` // the VM that it is made from
-	Text  string    `json:"text"`         // what was asked for
-	Host  string    `json:"host"`         // whose daemon does it
-	By    string    `json:"by,omitempty"` // who asked; empty if the cluster began it by itself
-	Role  Role      `json:"role"`         // that is needed to cancel it
+	Of    string    `json:"of,omitempty"`                              // the VM that it is made from
+	Text  string    `json:"text"`                                      // what was asked for, for people
+	Host  string    `json:"host"`                                      // whose daemon does it
+	By    string    `json:"by,omitempty"`                              // who asked; absent if the cluster began it by itself
+	Role  Role      `json:"role" jsonschema:"enum=operate,enum=admin"` // that is needed to cancel it
 	Began time.Time `json:"began"`
 
 	State       TaskState `json:"state"`
-	Phase       string    `json:"phase,omitempty"`
+	Phase       string    `json:"phase,omitempty"` // the present phase, or the last one
 	Doing       string    `json:"doing,omitempty"` // the phase, for people
 	Progress              // of the phase
-	Left        int64     `json:"seconds_left,omitempty"` // of the phase, estimated
-	Committed   bool      `json:"committed,omitempty"`    // it can no longer be cancelled
+	Left        int64     `json:"seconds_left,omitempty" api:"no-format"` // of the phase, estimated
+	Committed   bool      `json:"committed,omitempty"`                    // it can no longer be cancelled
 	CancelledBy string    `json:"cancelled_by,omitempty"`
 
-	Ended    time.Time       `json:"ended,omitzero"`
-	Error    string          `json:"error,omitempty"`
-	Warnings []string        `json:"warnings,omitempty"`
-	Result   json.RawMessage `json:"result,omitempty"` // see TaskKind
+	Ended    time.Time `json:"ended,omitzero"`
+	Error    string    `json:"error,omitempty"`
+	Warnings []string  `json:"warnings,omitempty"`
+	// The snapshot, the run of a disk-verify, or the time, checks, resumes and started of a rewind or an archive-verify.
+	Result json.RawMessage `json:"result,omitempty"`
 }
 
 // TaskKind says what a task does.

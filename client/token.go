@@ -10,8 +10,8 @@ import (
 // it could be made from.
 type Token struct {
 	ID      string    `json:"id"`
-	Name    string    `json:"name"` // for people
-	Role    Role      `json:"role"`
+	Name    string    `json:"name"` // a human-readable name
+	Role    Role      `json:"role" jsonschema:"enum=view,enum=operate,enum=admin"`
 	Hash    string    `json:"-"` // SHA-256 of the secret; that has 130 bits, and needs no salt
 	Made    time.Time `json:"made"`
 	Expires time.Time `json:"expires,omitzero"`

@@ -16,11 +16,11 @@ type VerifyRun struct {
 	Ended   time.Time `json:"ended,omitzero"`
 	Error   string    `json:"error,omitempty"` // why it was aborted
 	Done    uint64    `json:"done"`            // bytes
-	Total   uint64    `json:"total"`
+	Total   uint64    `json:"total"`           // bytes
 	Copies  int       `json:"copies"`
 
-	Repaired   map[string]uint64 `json:"repaired_sectors,omitempty"` // by host
-	Unresolved uint64            `json:"unresolved_sectors,omitempty"`
+	Repaired   map[string]uint64 `json:"repaired_sectors,omitempty"`   // by host
+	Unresolved uint64            `json:"unresolved_sectors,omitempty"` // damaged or different, and not repaired
 	FirstSlot  int               `json:"first_unresolved_slot,omitempty"`
 	FirstByte  uint64            `json:"first_unresolved_byte,omitempty"`
 }

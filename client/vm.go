@@ -21,8 +21,8 @@ const Warning = "warning"
 
 // InsertRequest puts an ISO image into a VM's CD-ROM drive.
 type InsertRequest struct {
-	File  string `json:"file"`            // an absolute path; one host must have it
-	Drive int    `json:"drive,omitempty"` // 0, or 1 for the second one
+	File  string `json:"file"`            // absolute path of an ISO image that one of the hosts has
+	Drive int    `json:"drive,omitempty"` // 0, which is the default, or 1 for the second drive
 }
 
 // InsertDisc asks for that.
@@ -37,8 +37,8 @@ func (c *Client) EjectDisc(ctx context.Context, vm string, drive int) error {
 
 // LinkRequest takes the link of a VM's network card down, or brings it up.
 type LinkRequest struct {
-	Card int  `json:"card,omitempty"` // from 0
-	Down bool `json:"down"`
+	Card int  `json:"card,omitempty"` // the network card, numbered from 0
+	Down bool `json:"down" api:"optional"`
 }
 
 // SetLink asks for that.
@@ -61,48 +61,49 @@ func (c *Client) Record(ctx context.Context, name string, ring time.Duration) (n
 
 // MoveRequest asks for a copy to be on another host.
 type MoveRequest struct {
-	Role string `json:"role"` // primary or backup
-	To   string `json:"to"`
+	Role string `json:"role" jsonschema:"enum=primary,enum=backup"`
+	To   string `json:"to"`             // a node
 	From string `json:"from,omitempty"` // the host of the backup to move, if the VM has several
 }
 
 // CopyInfo is one copy of a VM.
 type CopyInfo struct {
 	Node    string `json:"node"`
-	State   string `json:"state"`
+	State   string `json:"state" jsonschema:"enum=starting,enum=running,enum=cloning,enum=syncing,enum=protected,enum=lost,enum=dead,enum=powered off"`
 	Address string `json:"address,omitempty"`
-	Program string `json:"program,omitempty"` // its version
-	Machine uint32 `json:"machine_version,omitempty"`
+	Program string `json:"program,omitempty"`         // the copy's tandem version; an upgrade does not change running copies
+	Machine uint32 `json:"machine_version,omitempty"` // version of the virtual hardware, which is the same for both copies
 }
 
 // VMInfo is a VM for people.
 type VMInfo struct {
 	VM
 	Protected bool      `json:"protected"`
-	Status    string    `json:"status"` // protected, or not protected: why
+	Status    string    `json:"status"` // `protected`, or `not protected: ` and the reason
 	Detail    string    `json:"detail,omitempty"`
 	Epoch     uint64    `json:"epoch"`
 	Primary   *CopyInfo `json:"primary,omitempty"`
 	Backup    *CopyInfo `json:"backup,omitempty"`
 	Next      *CopyInfo `json:"next,omitempty"`
 	Failures  int       `json:"failures,omitempty"`
-	Address   string    `json:"guest_address,omitempty"` // IPv4, as the guest was seen to use it
-	Running   *Size     `json:"running,omitempty"`       // until it starts again, if its record has another
+	// The address that the guest was seen to use; absent until the guest has sent a packet.
+	Address string `json:"guest_address,omitempty" jsonschema:"format=ipv4"`
+	Running *Size  `json:"running,omitempty"` // until it starts again, if its record has another
 
-	MoreBackups   []*CopyInfo `json:"more_backups,omitempty"` // the backups after Backup
-	BackupsReady  int         `json:"backups_ready"`          // that could take over
-	BackupsWanted int         `json:"backups_wanted"`         // 0 without FT
+	MoreBackups   []*CopyInfo `json:"more_backups,omitempty"` // the backups after the first
+	BackupsReady  int         `json:"backups_ready"`          // backups that could take over
+	BackupsWanted int         `json:"backups_wanted"`         // backups that the VM should have; 0 without FT
 
-	Template bool      `json:"template,omitempty"` // others are cloned from it
+	Template bool      `json:"template,omitempty"` // the VM stays off and serves as the source of clones
 	Filling  *Filling  `json:"filling,omitempty"`  // of its disks, under way or given up
 	Schedule *Schedule `json:"schedule,omitempty"` // of its snapshots
 
-	DiskCopies   []DiskCopy    `json:"disk_copies,omitempty"` // of its replicated disks, by host
+	DiskCopies   []DiskCopy    `json:"disk_copies,omitempty"` // each host's copies of the VM's replicated disks
 	Verification *Verification `json:"verification,omitempty"`
 
 	Archive *ArchiveStatus `json:"archive,omitempty"`
 
-	Conditions Conditions `json:"conditions"` // null from an older daemon
+	Conditions Conditions `json:"conditions" api:"nullable"` // the worst first; the status and both answers follow from them
 
 	// An older daemon gives neither answer.
 	GuestAnswers  Answer `json:"guest_answers,omitzero"`
@@ -114,11 +115,11 @@ type VMInfo struct {
 	// Paired says that it is protected, or lacks only the witness that its cluster of two does not have.
 	Paired bool `json:"paired,omitempty"`
 
-	Health       []Component   `json:"health,omitempty"`        // what it depends on
-	SinglePoints []SinglePoint `json:"single_points,omitempty"` // machines whose loss would stop it
+	Health       []Component   `json:"health,omitempty"`        // what the VM depends on
+	SinglePoints []SinglePoint `json:"single_points,omitempty"` // machines whose loss would stop the VM
 
 	Agent       *GuestInfo `json:"agent,omitempty"`        // while the guest agent answers
-	GuestFrozen bool       `json:"guest_frozen,omitempty"` // its agent has not confirmed a thaw in time
+	GuestFrozen bool       `json:"guest_frozen,omitempty"` // The guest's file systems may still be frozen after a snapshot.
 }
 
 // Backups returns Backup, if there is one, and MoreBackups.
@@ -137,12 +138,12 @@ func (i VMInfo) Copies() []*CopyInfo {
 // Filling is how the disks of a VM get what they shall hold.
 type Filling struct {
 	From string `json:"from"`
-	Node string `json:"node"` // that does it
+	Node string `json:"node"` // the node that fills the disks
 	Size uint64 `json:"size"` // bytes
 	Done uint64 `json:"done"`
-	Over string `json:"over,omitempty"` // why it was given up: the disks are not whole, unless they are intact
+	Over string `json:"over,omitempty"` // why filling failed; the disks are then incomplete unless they are intact
 
-	Intact bool `json:"intact,omitempty"` // a restore has overwritten nothing so far
+	Intact bool `json:"intact,omitempty"` // a restore has overwritten nothing so far; if it has failed, the VM can run with its old data
 }
 
 // Size is what a VM has.
@@ -159,7 +160,7 @@ func Joined(parts ...string) string {
 // MemoryRequest asks a guest to run in some of its memory, and to give back the rest.
 type MemoryRequest struct {
 	Bytes int64 `json:"bytes"`
-	Force bool  `json:"force,omitempty"` // even if the guest may starve
+	Force bool  `json:"force,omitempty"` // Accept a size that may starve the guest. Without it the answer is 409.
 }
 
 // Screen opens a stream of a VM's screen (package viewer). It ends when the primary does.
@@ -170,13 +171,13 @@ func (c *Client) Screen(ctx context.Context, name string) (net.Conn, error) {
 // CloneRequest makes a VM like another one, with disks of its own that hold the same. Its MAC addresses
 // follow from its name.
 type CloneRequest struct {
-	Name     string   `json:"name"`               // of the new VM
-	Disks    []Disk   `json:"disks,omitempty"`    // that it gets, in their order, to be made; default: in the same stores
-	Snapshot string   `json:"snapshot,omitempty"` // of the VM, whose disks it gets; default: as they are now
-	Start    bool     `json:"start,omitempty"`    // when its disks are whole
-	FT       *bool    `json:"ft,omitempty"`       // default: as the VM
-	Networks []string `json:"networks,omitempty"` // its cards; default: new ones on the VM's networks
-	Append   *string  `json:"append,omitempty"`   // its kernel command line; default: the VM's, without a fixed address
+	Name     string   `json:"name"`               // the name of the new VM
+	Disks    []Disk   `json:"disks,omitempty"`    // nbd:// addresses of the disks to create; by default they are created in the same stores as the original's
+	Snapshot string   `json:"snapshot,omitempty"` // the snapshot whose disks the clone gets; by default it gets the disks as they are now
+	Start    bool     `json:"start,omitempty"`    // start the clone when its disks are complete
+	FT       *bool    `json:"ft,omitempty"`       // the default is the original VM's setting
+	Networks []string `json:"networks,omitempty"` // the clone's network cards; by default it gets new cards on the original's networks
+	Append   *string  `json:"append,omitempty"`   // the clone's kernel command line; by default that of the original, without a fixed address
 }
 
 // TemplateRequest makes a template of a VM, or a VM of it again.
@@ -197,26 +198,28 @@ func (c *Client) PinVM(ctx context.Context, vm string, q PinRequest) error {
 // CreateRequest makes a VM.
 type CreateRequest struct {
 	Name   string `json:"name"`
-	FT     bool   `json:"ft"`
-	Start  bool   `json:"start"`
-	DryRun bool   `json:"dry_run,omitempty"` // make none, but say where it would start
+	FT     bool   `json:"ft" api:"optional"`
+	Start  bool   `json:"start" api:"optional"`
+	DryRun bool   `json:"dry_run,omitempty"` // create nothing; the response is a VM whose primary shows where it would start now
 	Spec   Spec   `json:"spec"`
 
 	// FromImage lists those of cpus and memory that are only defaults, which the image's hardware replaces.
-	FromImage []string `json:"from_image,omitempty"`
+	FromImage []string `json:"from_image,omitempty" jsonschema:"enum=cpus,enum=memory"`
 }
 
 // VMChange changes what is wanted of a VM; nil leaves a thing.
 type VMChange struct {
 	Power  *bool  `json:"power,omitempty"`
 	FT     *bool  `json:"ft,omitempty"`
-	CPUs   *int   `json:"cpus,omitempty"`   // from the next start on
-	Memory *int64 `json:"memory,omitempty"` // bytes, from the next start on
-	Force  bool   `json:"force,omitempty"`  // accept a size that may starve the guest or leave it without a backup
+	CPUs   *int   `json:"cpus,omitempty"`   // Takes effect at the next start.
+	Memory *int64 `json:"memory,omitempty"` // In bytes. Takes effect at the next start.
+	Force  bool   `json:"force,omitempty"`  // Accept a size that may starve the guest or leave it without a backup. Without it the answer is 409.
 
 	Service *uint16 `json:"service_port,omitempty"` // TCP port at which the guest is to answer; 0: none
 
-	Settings Changes `json:"settings,omitempty"` // the other settings that tandem set can change
+	// New values for the other fields of Spec that `tandem set` can change; null restores a default. They apply to copies that
+	// start afterwards. mmu, memory_target, timeout and max_lag can be changed only while the VM is off.
+	Settings Changes `json:"settings,omitempty"`
 }
 
 // Clone makes a VM like another one; VM tells how far its disks are.

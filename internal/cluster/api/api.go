@@ -34,6 +34,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -41,9 +42,14 @@ import (
 
 // Document describes all routes, in OpenAPI 3.1. A test of package node holds it and the
 // routes equal.
-//
-//go:embed openapi.yaml
-var Document []byte
+var Document = slices.Concat(routesDocument, schemasDocument)
+
+var (
+	//go:embed openapi.yaml
+	routesDocument []byte
+	//go:embed schemas.yaml
+	schemasDocument []byte // it continues the components of openapi.yaml
+)
 
 // bodyTime is how long a body may take to arrive.
 const bodyTime = 30 * time.Second

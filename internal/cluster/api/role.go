@@ -23,9 +23,9 @@ const (
 
 // Grant is who asks, and what they may do. The zero Grant is of nobody.
 type Grant struct {
-	Role    client.Role `json:"role"`
-	Name    string      `json:"name,omitempty"` // of the token, or the host
-	By      string      `json:"by"`
+	Role    client.Role `json:"role" jsonschema:"enum=view,enum=operate,enum=admin"`
+	Name    string      `json:"name,omitempty"` // the name of the token or the host
+	By      string      `json:"by" jsonschema:"enum=socket,enum=certificate,enum=token"`
 	Expires time.Time   `json:"expires,omitzero"`
 	// NoConsole is of a Token.
 	NoConsole bool `json:"no_console,omitempty"`

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -23,6 +24,7 @@ import (
 	"tandem/client"
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/audit"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/recordstest"
 )
@@ -33,19 +35,12 @@ type document struct {
 		Role    string `yaml:"x-role"`
 		Summary string
 	}
-	Components struct {
-		Schemas map[string]struct {
-			Required   []string
-			Properties map[string]any
-		}
-	}
 }
 
 func readDocument(t *testing.T) (d document) {
 	t.Helper()
 	var raw struct {
-		Paths      map[string]map[string]yaml.Node
-		Components yaml.Node
+		Paths map[string]map[string]yaml.Node
 	}
 	if err := yaml.Unmarshal(api.Document, &raw); err != nil {
 		t.Fatal(err)
@@ -90,51 +85,22 @@ func TestDocument(t *testing.T) {
 	}
 }
 
-// fields are the JSON names of a type's fields, and whether each is always there.
-func fields(t reflect.Type, into map[string]bool) {
-	for i := range t.NumField() {
-		f := t.Field(i)
-		tag := f.Tag.Get("json")
-		name, opts, _ := strings.Cut(tag, ",")
-		switch {
-		case f.Anonymous && tag == "":
-			fields(f.Type, into)
-		case name != "-" && f.IsExported():
-			into[name] = !strings.Contains(opts, "omit")
+// The audit trail can show each request that it records as a command, and has no row for a route that is gone.
+func TestAuditedRoutesHaveCommands(t *testing.T) {
+	audited, named := map[string]bool{}, map[string]bool{}
+	for _, r := range unstarted(t).routes() {
+		if r.AuditKind() != "" {
+			audited[regexp.MustCompile(`\{\w+\}`).ReplaceAllString(r.Pattern, "*")] = true
 		}
 	}
-}
-
-// The schemas of the document have the fields of our types, both ways, and require those
-// that an answer always has.
-func TestSchemas(t *testing.T) {
-	doc := readDocument(t)
-	asked := []string{"CreateRequest", "InitRequest", "JoinRequest", "MoveRequest", "NodeChange", "TokenRequest", "VMChange", "RestoreRequest",
-		"CloneRequest", "RestoreSnapshotRequest", "ScheduleRequest", "TemplateRequest", "ArchiveRequest", "RewindRequest"}
-	for name, v := range map[string]any{
-		"Task": client.Task{}, "Info": client.Info{}, "Node": client.NodeInfo{}, "VM": client.VMInfo{}, "Copy": client.CopyInfo{}, "Size": client.Size{}, "Spec": client.Spec{}, "Move": client.Move{}, "Event": client.Event{},
-		"VMEvent": client.VMEvent{}, "Gone": client.Gone{}, "Tick": client.Tick{}, "Sample": client.Sample{}, "Token": client.Token{}, "MadeToken": client.MadeToken{}, "Grant": api.Grant{},
-		"CreateRequest": client.CreateRequest{}, "InitRequest": client.InitRequest{}, "JoinRequest": client.JoinRequest{}, "MoveRequest": client.MoveRequest{},
-		"NodeChange": client.NodeChange{}, "TokenRequest": client.TokenRequest{}, "VMChange": client.VMChange{}, "Backup": client.Backup{}, "RestoreRequest": client.RestoreRequest{},
-		"Component": client.Component{}, "SinglePoint": client.SinglePoint{}, "Filling": client.Filling{}, "Schedule": client.Schedule{}, "CloneRequest": client.CloneRequest{}, "RestoreSnapshotRequest": client.RestoreSnapshotRequest{},
-		"ScheduleRequest": client.ScheduleRequest{}, "TemplateRequest": client.TemplateRequest{},
-		"Archive": client.Archive{}, "ArchiveRequest": client.ArchiveRequest{}, "ArchiveStatus": client.ArchiveStatus{}, "ArchiveJob": client.ArchiveJob{},
-		"FileVersion": client.FileVersion{}, "AuditEntry": client.AuditEntry{},
-		"Report": client.Report{}, "Availability": client.Availability{}, "Seconds": client.Seconds{}, "ReportDay": client.ReportDay{}, "Outage": client.Outage{},
-		"Pause": client.Pause{}, "OutagesRequest": client.OutagesRequest{},
-		"Timeline": client.Timeline{}, "Stretch": client.Stretch{}, "Moment": client.Moment{}, "RewindRequest": client.RewindRequest{},
-	} {
-		schema := doc.Components.Schemas[name]
-		ours := map[string]bool{}
-		fields(reflect.TypeOf(v), ours)
-		theirs := slices.Sorted(maps.Keys(schema.Properties))
-		if want := slices.Sorted(maps.Keys(ours)); !slices.Equal(theirs, want) {
-			t.Errorf("%s: the document has %v, we have %v", name, theirs, want)
+	for _, c := range audit.Commands {
+		if named[c.Route] = true; !audited[c.Route] {
+			t.Errorf("audit.Commands has %s, which is not an audited route", c.Route)
 		}
-		for f, always := range ours {
-			if !slices.Contains(asked, name) && always != slices.Contains(schema.Required, f) {
-				t.Errorf("%s.%s: always there: %v; the document says otherwise", name, f, always)
-			}
+	}
+	for route := range audited {
+		if !named[route] {
+			t.Errorf("audit.Commands lacks %s", route)
 		}
 	}
 }
