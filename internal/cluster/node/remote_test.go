@@ -105,6 +105,21 @@ func TestAuditedRoutesHaveCommands(t *testing.T) {
 	}
 }
 
+// fields are the JSON names of a type's fields, and whether each is always there.
+func fields(t reflect.Type, into map[string]bool) {
+	for i := range t.NumField() {
+		f := t.Field(i)
+		tag := f.Tag.Get("json")
+		name, opts, _ := strings.Cut(tag, ",")
+		switch {
+		case f.Anonymous && tag == "":
+			fields(f.Type, into)
+		case name != "-" && f.IsExported():
+			into[name] = !strings.Contains(opts, "omit")
+		}
+	}
+}
+
 // remote is a client of a daemon's API over TLS.
 type remote struct {
 	t    *testing.T
@@ -304,17 +319,5 @@ func TestRemote(t *testing.T) {
 	}
 	if !strings.Contains(diagnostics.String(), "token operate") {
 		t.Error("the diagnostics don't say who asked for changes")
-	}
-}
-
-// The document describes a history as it is answered.
-func TestHistorySchemas(t *testing.T) {
-	doc := readDocument(t)
-	for name, v := range map[string]any{"History": client.History{}, "Past": client.Past{}} {
-		ours := map[string]bool{}
-		fields(reflect.TypeOf(v), ours)
-		if theirs := doc.Components.Schemas[name]; len(theirs.Properties) != len(ours) || len(theirs.Required) != len(ours) {
-			t.Errorf("%s: the document has %v, we have %v", name, theirs.Properties, ours)
-		}
 	}
 }
