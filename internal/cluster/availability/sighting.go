@@ -4,6 +4,7 @@ package availability
 
 import (
 	"cmp"
+	"slices"
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
@@ -80,7 +81,7 @@ func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 		s.State, s.Weight, s.Cause = client.StateDown, Certain, why
 	case own.Result == Passing && now-own.Resumed > s.Patience && i.Conditions.Has(condition.GuestSilent): // it answers, but not at its service address
 		s.State, s.Weight, s.Cause = client.StateDown, Seen, why
-	case own.Result == Passing && i.Conditions.Unmuted().Has(condition.DuplicateAddress, condition.AddressChanged, condition.PathUnproven, condition.AddressAwaited, condition.AddressUnproven): // its clients may not reach it
+	case own.Result == Passing && slices.ContainsFunc(i.Conditions.Unmuted(), isOnClientPath):
 		s.State = client.StateUnobserved
 	case own.Result == Passing && !own.Partial:
 		s.State, s.Weight, s.Protected, s.Cause = client.StateServed, Seen, i.Protected, byTests
@@ -120,6 +121,8 @@ func (s Sighting) alone() Sighting {
 	}
 	return s
 }
+
+func isOnClientPath(c client.Condition) bool { return condition.Of(c.Kind).Is(condition.ClientPath) }
 
 func (t Tests) cause() client.Cause {
 	if t.Checks {

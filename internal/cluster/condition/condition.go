@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package condition says what findings mean. It is pure, like package judge, whose rules make the conditions.
+// Package condition declares the kinds of condition, and derives a VM's status from its conditions. It is pure, like package
+// judge, whose rules raise the conditions.
 //
-//	rules ─► conditions ─► Memory.Apply ─► Sum ─► status, answers, detail
-//	                       (since, mutes)    └──► exit status, metrics, messages
+//	rules ─► findings ─► List ─► conditions ─► Memory.Apply ─► Sum ─► status, answers, detail
+//	                                           (since, mutes)    └──► exit status, metrics, messages
 //
-// A rule looks at evidence, and never at another condition. All that follows from a condition is in one row of one table
-// (kinds.go). So a further condition can only make things worse, unless its row says that it supersedes others, and a mute
-// changes nothing but its own condition.
+// Each kind is declared once, as a Meaning in one of the files kinds_*.go. A rule looks at evidence, never at another
+// condition, and adds only the particulars. So a further condition can only make the status worse, unless its declaration
+// says that it supersedes others, and a mute changes nothing but its own condition.
 package condition
 
 import (
@@ -19,15 +20,30 @@ import (
 	"tandem/client"
 )
 
-// Finding is what a rule has to say. The table adds the rest.
+// Finding is how a rule raises a condition: it has the kind and the particulars. The kind's Meaning adds the rest.
 type Finding struct {
 	Kind     client.ConditionKind
 	Subject  string
 	Summary  string
 	Evidence string
-	Remedy   string // if that of the kind is not exact enough
 
 	Host, Component, Cause string // as in client.Condition
+
+	Variant Variant           // selects one of the kind's Variants; empty for its usual remedy
+	Values  map[string]string // fills the remedy's placeholders other than {vm}, {subject} and {host}, by their names
+
+	// PlannerRemedy says how to lift the constraint that keeps the planner from placing a copy. It replaces the kind's remedy.
+	PlannerRemedy string
+}
+
+// remedy returns the remedy of a finding about a VM, with the names filled in.
+func (f Finding) remedy(vm string) string {
+	m := Of(f.Kind)
+	names := []string{"{vm}", vm, "{subject}", f.Subject, "{host}", f.Host}
+	for name, value := range f.Values {
+		names = append(names, "{"+name+"}", value)
+	}
+	return cmp.Or(f.PlannerRemedy, strings.NewReplacer(names...).Replace(cmp.Or(m.Variants[f.Variant], m.Remedy)))
 }
 
 // longestSummary fits a line of a terminal. A rule may quote names of any length.
@@ -35,17 +51,15 @@ const longestSummary = 100
 
 // New makes the condition of a finding about a VM, or about the cluster if vm is empty.
 func New(vm string, f Finding) client.Condition {
-	m := Of(f.Kind)
-	names := strings.NewReplacer("{vm}", vm, "{subject}", f.Subject, "{host}", f.Host)
 	c := client.Condition{
 		ID:        client.ConditionID(f.Kind, vm, f.Subject),
 		Kind:      f.Kind,
 		VM:        vm,
 		Subject:   f.Subject,
-		Severity:  m.Severity,
+		Severity:  Of(f.Kind).Severity,
 		Summary:   f.Summary,
 		Evidence:  f.Evidence,
-		Remedy:    cmp.Or(f.Remedy, names.Replace(m.Remedy)),
+		Remedy:    f.remedy(vm),
 		Host:      f.Host,
 		Component: f.Component,
 		Cause:     f.Cause,
@@ -57,7 +71,7 @@ func New(vm string, f Finding) client.Condition {
 	return c
 }
 
-// Standing returns the findings about one VM that no other one supersedes.
+// Standing returns the findings about one VM that no other finding supersedes.
 func Standing(findings []Finding) []Finding {
 	return slices.DeleteFunc(slices.Clone(findings), func(f Finding) bool {
 		return slices.ContainsFunc(findings, func(other Finding) bool {
@@ -67,7 +81,7 @@ func Standing(findings []Finding) []Finding {
 	})
 }
 
-// List makes the conditions of some findings, the worst first. Findings that have one ID become one condition.
+// List makes the conditions of some findings, the worst first. Findings with the same ID become one condition.
 func List(vm string, findings []Finding) client.Conditions {
 	list := client.Conditions{}
 	for _, f := range findings {
@@ -77,12 +91,12 @@ func List(vm string, findings []Finding) client.Conditions {
 		}
 	}
 	slices.SortStableFunc(list, func(a, b client.Condition) int {
-		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(rank(a.Kind), rank(b.Kind)))
+		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(ranks[a.Kind], ranks[b.Kind]))
 	})
 	return list
 }
 
-// Group orders conditions for display, so that each follows the one that explains it. It leaves none out.
+// Group orders conditions for display, so that each effect follows its cause. It leaves none out.
 func Group(list client.Conditions) (grouped client.Conditions) {
 	hasCause := func(c client.Condition) bool {
 		return c.Cause != "" && slices.ContainsFunc(list, func(cause client.Condition) bool {

@@ -4,6 +4,7 @@ package condition
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -80,9 +81,16 @@ func TestMuteChangesNoOther(t *testing.T) {
 	})
 }
 
-// Whatever needs attention has a remedy, and a message unless it ends by itself. A VM is critical exactly if it is known not to serve.
+// Each kind has a name of its own. Whatever needs attention has a remedy, and unless it ends by itself also a message and a runbook.
+// A VM is critical exactly if it is known not to serve.
 func TestTable(t *testing.T) {
-	for _, m := range Table {
+	for at, m := range Table {
+		if ranks[m.Kind] != at {
+			t.Errorf("%s is declared twice", m.Kind)
+		}
+		if m.Severity != info && !m.Is(Transient) && (len(m.Commands) == 0 || m.Guide == "") {
+			t.Errorf("%s lacks its commands or its guide", m.Kind)
+		}
 		if m.Means == "" || m.Severity != info && (m.Remedy == "" || m.Message == "" && !m.Is(Transient)) {
 			t.Errorf("%s lacks its meaning, its remedy or its message", m.Kind)
 		}
@@ -172,19 +180,25 @@ func TestReference(t *testing.T) {
 		if m.Remedy != "" {
 			want += "- Remedy: " + m.Advice() + "\n"
 		}
-		if r := m.Runbook(); r.Guide != "" {
-			want += fmt.Sprintf("- Guide: [%s](../guide/%[1]s)\n\n```sh\n%s\n```\n", r.Guide, strings.Join(r.Commands, "\n"))
+		for _, v := range slices.Sorted(maps.Keys(m.Variants)) {
+			want += fmt.Sprintf("- Remedy %s: %s\n", v, generalize(m.Variants[v]))
+		}
+		if m.Guide != "" {
+			want += fmt.Sprintf("- Guide: [%s](../guide/%[1]s)\n\n```sh\n%s\n```\n", m.Guide, strings.Join(m.Commands, "\n"))
 		}
 	}
 	pagetest.Keep(t, "../../../docs/reference/conditions.md", "conditions", want)
 }
 
-// Each kind that needs attention and does not end by itself says what to type, and where the guide has more.
-func TestRunbooks(t *testing.T) {
-	for _, m := range Table {
-		needsAction := m.Severity != client.SeverityInfo && !m.Is(Transient)
-		if r := m.Runbook(); needsAction && (len(r.Commands) == 0 || r.Guide == "") {
-			t.Errorf("%s has no runbook", m.Kind)
+// A finding's variant selects the remedy, its particulars fill that in, and the planner's remedy replaces it.
+func TestRemedy(t *testing.T) {
+	for want, f := range map[string]Finding{
+		"Look at the guest with tandem console db, and at its DHCP server.":            {Kind: GuestSilent},
+		"Run tandem link db up --card 1 when the guest should have its network again.": {Kind: GuestSilent, Variant: WithoutLink, Values: map[string]string{"card": "1"}},
+		"Upgrade b.": {Kind: NoBackup, PlannerRemedy: "Upgrade b."},
+	} {
+		if got := New("db", f).Remedy; got != want {
+			t.Errorf("%+v has the remedy %q", f, got)
 		}
 	}
 }

@@ -12,20 +12,20 @@ import (
 )
 
 const (
-	// MaxMutes and maxNoted keep the record below etcd's limit for a value.
+	// MaxMutes and maxTimed keep the record below etcd's limit for a value.
 	MaxMutes = 256
-	maxNoted = 4096
-	// endTime is how long a condition must be absent to have ended. The tests need some time to find it again after a move or a restart.
+	maxTimed = 4096
+	// endTime is how long a condition must be absent before its mute ends. The tests need time to find the condition again after a move or a restart.
 	endTime = time.Minute
 )
 
 // Memory is what the cluster stores about conditions, so that it outlives daemons and moves. Its list and map are never modified.
 type Memory struct {
-	Since map[string]time.Time `json:"since,omitempty"` // by the ID of each condition that lasts
+	Since map[string]time.Time `json:"since,omitempty"` // when each current condition began, by its ID
 	Mutes []Mute               `json:"mutes,omitempty"`
 }
 
-// Mute is a client.Mute with what it takes to end it.
+// Mute is a client.Mute with the state that decides when it ends.
 type Mute struct {
 	client.Mute
 	VM     string    `json:"vm,omitempty"`
@@ -34,7 +34,7 @@ type Mute struct {
 
 func (m Mute) expired(now time.Time) bool { return !m.Until.IsZero() && !now.Before(m.Until) }
 
-// Apply gives conditions their times and their mutes.
+// Apply sets the start time and the mute of each condition in a list.
 func (m Memory) Apply(list client.Conditions, now time.Time) {
 	for at := range list {
 		c := &list[at]
@@ -54,7 +54,7 @@ func (m Mute) Covers(c client.Condition) bool {
 	return m.Condition == c.ID || m.Condition == string(c.Kind) || m.Condition == client.ConditionID(c.Kind, c.VM, "")
 }
 
-// muteOf returns the mute that covers a condition, or nil. That of the whole VM comes last, because it accepts no doubt.
+// muteOf returns the mute that covers a condition, or nil. Any other mute is preferred to a mute of the whole VM, which accepts no doubt.
 func (m Memory) muteOf(c client.Condition, now time.Time) (found *client.Mute) {
 	for _, mute := range m.Mutes {
 		if mute.Covers(c) && !mute.expired(now) && (found == nil || !mute.OfVM()) {
@@ -85,7 +85,7 @@ func (m Memory) Find(id string) (Mute, bool) {
 	return Mute{}, false
 }
 
-// With adds a mute, which replaces an earlier one of its condition.
+// With adds a mute, which replaces an earlier mute of the same condition.
 func (m Memory) With(mute Mute) Memory {
 	m = m.Without(mute.Condition)
 	m.Mutes = append(m.Mutes, mute)
@@ -109,7 +109,7 @@ func (m Memory) Follow(cluster client.Conditions, vms []client.VMInfo, now time.
 	}
 
 	next.Since = map[string]time.Time{}
-	for _, c := range all[:min(len(all), maxNoted)] {
+	for _, c := range all[:min(len(all), maxTimed)] {
 		since, noted := m.Since[c.ID]
 		if !noted {
 			since = now
@@ -118,14 +118,16 @@ func (m Memory) Follow(cluster client.Conditions, vms []client.VMInfo, now time.
 	}
 	for _, mute := range m.Mutes {
 		list, exists := byVM[mute.VM]
-		if mute, lasts := mute.follow(slices.Concat(list, all.Where(mute.Covers)), now); exists && lasts {
+		mute, lasts := mute.follow(slices.Concat(list, all.Where(mute.Covers)), now)
+		if exists && lasts {
 			next.Mutes = append(next.Mutes, mute)
 		}
 	}
 	return next, !maps.Equal(next.Since, m.Since) || !slices.Equal(next.Mutes, m.Mutes)
 }
 
-// follow takes the conditions of the mute's VM. A condition that is absent while its VM is not being tested has not ended.
+// follow updates a mute from the conditions of its VM, and reports whether the mute lasts. While the VM is off or still being
+// tested, the absence of the muted condition does not count.
 func (m Mute) follow(list client.Conditions, now time.Time) (_ Mute, lasts bool) {
 	if !m.Until.IsZero() {
 		return m, !m.expired(now)

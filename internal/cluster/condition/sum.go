@@ -6,13 +6,14 @@ import (
 	"slices"
 
 	"tandem/client"
+	"tandem/internal/cluster/notify"
 )
 
-// Proofs are the answers that hold unless a condition speaks against them.
+// Proofs are the answers that the tests give. A condition can only make them worse.
 type Proofs struct {
 	Guest   client.Answer
 	Backups []Takeover // of the backups that are in lockstep
-	Fence   string     // how a fence device takes the place of a witness; empty if none does
+	Fence   string     // how a fence device replaces the witness; empty if there is no such device
 }
 
 // Takeover is the proof that the backup on one host could take over.
@@ -24,7 +25,8 @@ type Takeover struct {
 // Sum sets a VM's status, answers and detail from its conditions.
 func Sum(i *client.VMInfo, p Proofs) {
 	status := StatusOf(i.Conditions)
-	if i.Paired = status == StatusProtected; i.Paired && i.Conditions.Has(NoWitness) {
+	i.Paired = status == StatusProtected
+	if i.Paired && i.Conditions.Has(NoWitness) {
 		status = StatusNoWitness
 	}
 	i.Status = string(status)
@@ -40,7 +42,7 @@ func StatusOf(list client.Conditions) Status {
 	if len(withholding) == 0 {
 		return StatusProtected
 	}
-	first := slices.MinFunc(withholding, func(a, b client.Condition) int { return rank(a.Kind) - rank(b.Kind) })
+	first := slices.MinFunc(withholding, func(a, b client.Condition) int { return ranks[a.Kind] - ranks[b.Kind] })
 	return Of(first.Kind).Status
 }
 
@@ -60,7 +62,7 @@ func Answer(q Question, list client.Conditions, proof client.Answer) client.Answ
 	return worst
 }
 
-// failoverAnswer is that of the best backup.
+// failoverAnswer returns the answer for the best backup, because one backup is enough for a failover.
 func failoverAnswer(list client.Conditions, p Proofs) client.Answer {
 	backups := p.Backups
 	if len(backups) == 0 {
@@ -85,7 +87,7 @@ func failoverAnswer(list client.Conditions, p Proofs) client.Answer {
 	return best
 }
 
-// Badness orders answers, from 0 for a yes.
+// Badness ranks answers from 0 for a yes to 5 for a no. The kinds of unknown lie between.
 func Badness(a client.Answer) int {
 	switch {
 	case a.Verdict == client.Yes:
@@ -109,7 +111,7 @@ func Detail(list client.Conditions) (text string) {
 		switch {
 		case m.Is(Obvious):
 			text = client.Joined(text, c.Evidence)
-		case m.Doubt == "", Withholds(c), c.Kind == WaitsForEtcd:
+		case m.Doubt == "", Withholds(c), m.Message == notify.Down:
 			text = client.Joined(text, c.Text())
 		}
 	}

@@ -49,20 +49,26 @@ func (t *findings) addressRules(i *client.VMInfo) (list []condition.Finding) {
 	return list
 }
 
-// judgeArrival is arrivalRule with what the other machines know. The lack of packets alone may mean that the VM is idle. But the
-// witness never is, so the guest is cut off if no packet comes although the witness has reached it before.
+// judgeArrival is arrivalRule with what the other machines know. A lack of packets alone may only mean that the VM is idle. But
+// the witness keeps sending probes, so the guest is cut off if no packet comes although the witness has reached it before.
 func (t *findings) judgeArrival(of client.RoutedAddress, primary string, a client.Arrival, agent registry.AddressAgent) []condition.Finding {
-	list, hasAgent := arrivalRule(of, primary, a), agent.ID != ""
+	list := arrivalRule(of, primary, a)
+	if len(list) == 0 {
+		return nil
+	}
+	f, hasAgent := &list[0], agent.ID != ""
+	f.Values = map[string]string{"primary": primary}
 	lacksServer := slices.ContainsFunc(t.nodes, func(h client.Node) bool { return !h.Witness && !t.alive[h.Name] })
+	mayGoToLostServer := a == client.ArrivalAwaited && hasAgent && lacksServer
 	switch {
 	case a == client.ArrivesElsewhere && hasAgent:
-		list[0].Remedy = fmt.Sprintf("Check the parameters that the agent has on %s; tandem events %s shows its calls.", primary, of.VM)
-	case (a == client.ArrivalUnproven || a == client.ArrivalAwaited && hasAgent && lacksServer) && t.witnessMisses():
-		list[0].Kind, list[0].Component = condition.CutOff, client.Subject(client.KindService, of.VM)
-		list[0].Summary = fmt.Sprintf("the network does not deliver %v to %s", of.Address, primary)
-		list[0].Remedy = fmt.Sprintf("Check where the network sends %v, and with BGP the routing daemon on %s.", of.Address, primary)
+		f.Variant = condition.WithAgent
+	case (a == client.ArrivalUnproven || mayGoToLostServer) && t.witnessMisses():
+		f.Kind, f.Component = condition.CutOff, client.Subject(client.KindService, of.VM)
+		f.Summary = fmt.Sprintf("the network does not deliver %v to %s", of.Address, primary)
+		f.Variant = condition.OnRoutedCard
 		if hasAgent {
-			list[0].Remedy = fmt.Sprintf("A provider may take a minute. If it takes longer, check the agent's parameters on %s; tandem events %s shows its calls.", primary, of.VM)
+			f.Variant = condition.WithAgent
 		}
 	}
 	return list

@@ -103,8 +103,8 @@ func (t *findings) takeoverRules(o *observer) (list []condition.Finding) {
 		case client.DoubtUnrehearsed:
 			add(condition.Unrehearsed, subject, "can't test its way to "+t.lanName(in), a.Detail)
 			if t.isRouted(in) {
-				list[len(list)-1].Summary = "nothing shows that the network would follow the guest to " + o.name
-				list[len(list)-1].Remedy = fmt.Sprintf("At a provider, run tandem address set. With BGP, test a failover, and then run tandem ft accept %s.", t.vm.Name)
+				f := &list[len(list)-1]
+				f.Summary, f.Variant = "nothing shows that the network would follow the guest to "+o.name, condition.OnRoutedCard
 			}
 		}
 	}

@@ -133,7 +133,7 @@ func (t *findings) failure(c serviceCheck) condition.Finding {
 	case impossible.Result != "" && !untried:
 		f := describe(condition.CheckImpossible, "can't be made", impossible)
 		if !c.overLAN {
-			f.Remedy = "Look at the guest agent and the command with tandem console " + t.vm.Name + "."
+			f.Variant = condition.CommandNotRun
 		}
 		return f
 	}

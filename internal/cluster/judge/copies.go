@@ -21,7 +21,7 @@ func copyRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
 		plan.Word, plan.Hold = cluster.NeedsBackup, cluster.NoHold
 	}
 	add := func(kind client.ConditionKind, summary string, evidence ...string) {
-		list = append(list, condition.Finding{Kind: kind, Summary: summary, Evidence: client.Joined(evidence...), Remedy: remedyFor(plan, i.Name)})
+		list = append(list, condition.Finding{Kind: kind, Summary: summary, Evidence: client.Joined(evidence...), PlannerRemedy: plannerRemedy(plan, i.Name)})
 	}
 	lost, why := lostMachines(i), client.Joined(plan.Why(), f.Obstacle)
 
@@ -83,8 +83,9 @@ func lostMachines(i *client.VMInfo) (text string) {
 	return text
 }
 
-// remedies are for the constraints that an operator can lift.
-var remedies = map[cluster.Constraint]string{
+// constraintRemedies say how an operator can lift each of the planner's constraints. They belong to no kind of condition,
+// because any condition about a missing copy can have any constraint as its cause.
+var constraintRemedies = map[cluster.Constraint]string{
 	cluster.HostDown:       "Bring {host} back.",
 	cluster.HostEvacuating: "Run tandem cluster restore {host} when its maintenance is over.",
 	cluster.HostCordoned:   "Run tandem cluster restore {host}.",
@@ -99,8 +100,8 @@ var remedies = map[cluster.Constraint]string{
 	cluster.NoSpace:        "Delete snapshots or old disks on {host}, or enlarge its file system.",
 }
 
-// remedyFor says what would give a copy a host. It is empty if the planner waits for something else.
-func remedyFor(plan cluster.Status, vm string) string {
+// plannerRemedy says what would let the planner find a host for a copy. The result is empty if the planner waits for something else.
+func plannerRemedy(plan cluster.Status, vm string) string {
 	if plan.Hold == cluster.BackingOff {
 		return "See why the last tries have failed with tandem events " + vm + "."
 	}
@@ -108,7 +109,7 @@ func remedyFor(plan cluster.Status, vm string) string {
 		return ""
 	}
 	for _, c := range plan.Fit.Obstacles() {
-		if remedy, has := remedies[c]; has {
+		if remedy, has := constraintRemedies[c]; has {
 			return strings.NewReplacer("{host}", plan.Fit[c].First, "{vm}", vm).Replace(remedy)
 		}
 	}

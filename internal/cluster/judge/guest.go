@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 
 // guestRules find out whether the guest itself works, whatever lies between it and its clients.
 func (t *findings) guestRules() []condition.Finding {
-	return slices.Concat(t.withRoutedRemedy(t.addressRule()), t.unusedRule(), t.rivalRule(), t.checkRules())
+	return slices.Concat(t.withRoutedVariant(t.addressRule()), t.unusedRule(), t.rivalRule(), t.checkRules())
 }
 
 // unanswered is a finding that the guest does not answer. After a start, that says only that it is still booting.
@@ -164,7 +165,8 @@ func (t *findings) addressRule() []condition.Finding {
 		}
 		return found
 	case checked && unplugged >= 0 && !slices.ContainsFunc(t.cards, isConnected): // a command may pass, but serves no client
-		return []condition.Finding{{Kind: condition.GuestSilent, Summary: "the guest has no link", Remedy: t.plugIn(unplugged), Component: client.Subject(client.KindService, t.vm.Name)}}
+		return []condition.Finding{{Kind: condition.GuestSilent, Summary: "the guest has no link", Component: client.Subject(client.KindService, t.vm.Name),
+			Variant: condition.WithoutLink, Values: map[string]string{"card": strconv.Itoa(unplugged)}}}
 	case checked:
 	case slices.ContainsFunc(t.cards, isConnected):
 		return []condition.Finding{{Kind: condition.Unchecked, Summary: "no host can ask the guest, because it is on no bridge and has no check"}}

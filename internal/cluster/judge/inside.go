@@ -20,17 +20,14 @@ func (t *findings) hindranceRules(f Facts) (list []condition.Finding) {
 	}
 	for n, card := range t.cards {
 		if card.Down {
-			list = append(list, condition.Finding{Kind: condition.CardUnplugged, Subject: strconv.Itoa(n), Summary: fmt.Sprintf("the link of card %d is down", n), Remedy: t.plugIn(n)})
+			list = append(list, condition.Finding{Kind: condition.CardUnplugged, Subject: strconv.Itoa(n), Summary: fmt.Sprintf("the link of card %d is down", n),
+				Values: map[string]string{"card": strconv.Itoa(n)}})
 		}
 	}
 	if f.puttingBack {
 		list = append(list, condition.Finding{Kind: condition.PuttingBack, Summary: "files are being put back"})
 	}
 	return list
-}
-
-func (t *findings) plugIn(card int) string {
-	return fmt.Sprintf("Run tandem link %s up --card %d when the guest should have its network again.", t.vm.Name, card)
 }
 
 // alwaysFull are the types of file systems that can't be written.

@@ -42,7 +42,7 @@ func MuteWarning(s *registry.Snapshot, m condition.Mute) string {
 	case rest == "":
 	case m.VM == "":
 		return machineWarning(s, kind, rest)
-	case slices.Contains([]client.ConditionKind{condition.CheckFailing, condition.CheckSilent, condition.CheckImpossible, condition.CheckWarning}, kind):
+	case condition.Of(kind).Is(condition.OfCheck):
 		v, _ := s.VM(m.VM)
 		matches := func(c serviceCheck) bool {
 			return c.warns == (kind == condition.CheckWarning) && (!hasSubject || c.name == subject)

@@ -109,12 +109,15 @@ func (t *findings) routedTakeover(o *observer, in registry.Segment) client.Answe
 	return attached
 }
 
-// withRoutedRemedy replaces the advice about a DHCP server, which a routed guest can't lack.
-func (t *findings) withRoutedRemedy(list []condition.Finding) []condition.Finding {
+// withRoutedVariant replaces the advice about a DHCP server if the guest's only card is routed, because tandem is that server.
+func (t *findings) withRoutedVariant(list []condition.Finding) []condition.Finding {
 	cfg, routed := vmspec.Route(t.vm.Spec)
+	if !routed || len(t.cards) != 1 {
+		return list
+	}
 	for i, f := range list {
-		if routed && len(t.cards) == 1 && f.Remedy == "" && (f.Kind == condition.GuestSilent || f.Kind == condition.NoAddress) {
-			list[i].Remedy = fmt.Sprintf("Look at the guest with tandem console %s. It must use DHCP or the address %s, so reboot it if it has kept another.", t.vm.Name, joinAddresses(cfg.Addresses))
+		if f.Variant == "" && (f.Kind == condition.GuestSilent || f.Kind == condition.NoAddress) {
+			list[i].Variant, list[i].Values = condition.OnRoutedCard, map[string]string{"addresses": joinAddresses(cfg.Addresses)}
 		}
 	}
 	return list
