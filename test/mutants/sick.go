@@ -27,7 +27,7 @@ var ofSickHosts = []mutant{
 	{"sick: traffic returns at once to a network that comes and goes", "internal/cluster/paths/choice.go",
 		"c.failed = Second, round", "c.failed = Second, 0", "./internal/cluster/paths", "TestChoice", ""},
 	{"sick: a machine that is down is reported as a broken link", "internal/cluster/judge/links.go",
-		" && len(y.checks[c.Subject()]) > 1:", ":", "./internal/cluster/judge", "TestLinks", ""},
+		" && len(sv.checks[c.Subject()]) > 1:", ":", "./internal/cluster/judge", "TestLinks", ""},
 	{"sick: the all-clear does not wait for the VMs", "internal/cluster/notify/writer.go",
 		" && slices.ContainsFunc(l.Open, lacking)", " && slices.ContainsFunc(l.Open[:0], lacking)", "./internal/cluster/notify", "TestMessages", ""},
 	{"sick: two hosts send the same notification", "internal/cluster/notify/ledger.go",

@@ -17,21 +17,21 @@ import (
 )
 
 // addressRules find where a VM's routed addresses arrive, and what is wrong with their agents.
-func (t *findings) addressRules(i *client.VMInfo) (list []condition.Finding) {
-	y, s := t.Survey, t.snapshot
+func (ev *vmEvidence) addressRules(i *client.VMInfo) (list []condition.Finding) {
+	sv, s := ev.Survey, ev.snapshot
 	if s == nil {
 		return nil
 	}
 	card, _ := vmspec.Route(i.Spec)
 	for _, address := range card.Addresses {
-		of, agent, primary := client.RoutedAddress{VM: i.Name, Address: address}, s.AgentOf(i.VM, address), s.Claims[i.Name].Node
-		if !y.alive[primary] || !s.Copies[i.Name][primary].Alive {
+		of := client.RoutedAddress{VM: i.Name, Address: address}
+		agent, primary := s.AgentOf(i.VM, address), s.Claims[i.Name].Node
+		if !sv.alive[primary] || !s.Copies[i.Name][primary].Alive {
 			continue
 		}
 		r := s.AddressReport(primary, of)
-		forwarded := r.Arrival == client.ArrivalMoving || r.Arrival == client.ArrivesElsewhere
-		if silent, _ := isSilentAt(s, i.VM, address); !silent || forwarded {
-			list = append(list, t.judgeArrival(of, primary, r.Arrival, agent)...)
+		if silent, _ := isSilentAt(s, i.VM, address); !silent || isForwarded(r.Arrival) {
+			list = append(list, ev.judgeArrival(of, primary, r.Arrival, agent)...)
 		}
 		if agent.ID == "" {
 			continue
@@ -41,29 +41,34 @@ func (t *findings) addressRules(i *client.VMInfo) (list []condition.Finding) {
 				Summary: fmt.Sprintf("the agent fails to move %v to %s", address, primary), Evidence: r.Trouble})
 		}
 		for _, b := range i.Backups() {
-			if b.State == cluster.Protected.String() && y.alive[b.Node] {
-				list = append(list, rehearsalRule(of, b.Node, agent, s.AddressReport(b.Node, of))...)
+			if b.State == cluster.Protected.String() && sv.alive[b.Node] {
+				list = append(list, agentRehearsalRule(of, b.Node, agent, s.AddressReport(b.Node, of))...)
 			}
 		}
 	}
 	return list
 }
 
+// isForwarded reports whether the packets for an address reach the primary through another server.
+func isForwarded(a client.Arrival) bool {
+	return a == client.ArrivalMoving || a == client.ArrivesElsewhere
+}
+
 // judgeArrival is arrivalRule with what the other machines know. A lack of packets alone may only mean that the VM is idle. But
 // the witness keeps sending probes, so the guest is cut off if no packet comes although the witness has reached it before.
-func (t *findings) judgeArrival(of client.RoutedAddress, primary string, a client.Arrival, agent registry.AddressAgent) []condition.Finding {
+func (ev *vmEvidence) judgeArrival(of client.RoutedAddress, primary string, a client.Arrival, agent registry.AddressAgent) []condition.Finding {
 	list := arrivalRule(of, primary, a)
 	if len(list) == 0 {
 		return nil
 	}
 	f, hasAgent := &list[0], agent.ID != ""
 	f.Values = map[string]string{"primary": primary}
-	lacksServer := slices.ContainsFunc(t.nodes, func(h client.Node) bool { return !h.Witness && !t.alive[h.Name] })
+	lacksServer := slices.ContainsFunc(ev.nodes, func(h client.Node) bool { return !h.Witness && !ev.alive[h.Name] })
 	mayGoToLostServer := a == client.ArrivalAwaited && hasAgent && lacksServer
 	switch {
 	case a == client.ArrivesElsewhere && hasAgent:
 		f.Variant = condition.WithAgent
-	case (a == client.ArrivalUnproven || mayGoToLostServer) && t.witnessMisses():
+	case (a == client.ArrivalUnproven || mayGoToLostServer) && ev.witnessMisses():
 		f.Kind, f.Component = condition.CutOff, client.Subject(client.KindService, of.VM)
 		f.Summary = fmt.Sprintf("the network does not deliver %v to %s", of.Address, primary)
 		f.Variant = condition.OnRoutedCard
@@ -75,15 +80,15 @@ func (t *findings) judgeArrival(of client.RoutedAddress, primary string, a clien
 }
 
 // witnessMisses reports whether the witness's probes of a routed guest go unanswered, although some have been answered before.
-func (t *findings) witnessMisses() bool {
-	return slices.ContainsFunc(t.proof.Passed, func(h registry.HostTest) bool {
-		result := t.primary.find(h.Test, h.Segment).Result
+func (ev *vmEvidence) witnessMisses() bool {
+	return slices.ContainsFunc(ev.proof.Passed, func(h registry.HostTest) bool {
+		result := ev.primary.find(h.Test, h.Segment).Result
 		return h.Test == client.TestWitness && (result == client.Failed || result == client.Ignored)
 	})
 }
 
-// isSilentAt reports whether a guest does not answer its own host at a routed address, and whether that has lasted. A LAN then
-// sends no packets there, so their lack says nothing about the network.
+// isSilentAt reports whether a guest does not answer its own host at a routed address, and whether that has lasted. A LAN
+// sends no packets to such an address, so a lack of packets says nothing about the network.
 func isSilentAt(s *registry.Snapshot, v client.VM, address netip.Addr) (silent, steady bool) {
 	claim := s.Claims[v.Name]
 	report := s.Alive[claim.Node].Health
@@ -92,10 +97,13 @@ func isSilentAt(s *registry.Snapshot, v client.VM, address netip.Addr) (silent, 
 	}
 	card := slices.IndexFunc(vmspec.Cards(v.Spec), func(c site.Card) bool { _, routed := c.Route(); return routed })
 	f := report.Evidence[v.Name].Find(client.TestAddress, registry.Segment{Card: card})
-	silent = f.Result == client.Failed || f.Result == client.Ignored || f.Passes() && !slices.Contains(f.Answering, address) || vmspec.Cards(v.Spec)[card].Down
+	unanswered := f.Result == client.Failed || f.Result == client.Ignored
+	answersOnlyElsewhere := f.Passes() && !slices.Contains(f.Answering, address)
+	silent = unanswered || answersOnlyElsewhere || vmspec.Cards(v.Spec)[card].Down
 	return silent, silent && (f.Steady || f.Result == "")
 }
 
+// arrivalRule finds an address whose packets do not come directly to the primary's server.
 func arrivalRule(of client.RoutedAddress, primary string, a client.Arrival) []condition.Finding {
 	f := condition.Finding{Subject: of.Address.String()}
 	switch a {
@@ -113,7 +121,8 @@ func arrivalRule(of client.RoutedAddress, primary string, a client.Arrival) []co
 	return []condition.Finding{f}
 }
 
-func rehearsalRule(of client.RoutedAddress, backup string, agent registry.AddressAgent, r registry.AddressReport) []condition.Finding {
+// agentRehearsalRule finds a backup's server that has not shown that it could move an address.
+func agentRehearsalRule(of client.RoutedAddress, backup string, agent registry.AddressAgent, r registry.AddressReport) []condition.Finding {
 	f := condition.Finding{Subject: of.Address.String() + "@" + backup, Host: backup}
 	switch {
 	case r.Agent != agent.ID || r.Arrival != "":
@@ -127,7 +136,7 @@ func rehearsalRule(of client.RoutedAddress, backup string, agent registry.Addres
 }
 
 // AddressesThrough lists the routed addresses of running VMs that may arrive through a server. A primary does not know
-// which server forwards its packets. So an address counts for all of them until it has arrived at the primary's own server, or
+// which server forwards its packets. So an address counts for all servers until it has arrived at the primary's own server, or
 // an operator has accepted that it does not.
 func AddressesThrough(s *registry.Snapshot, host string, now time.Time) (list []client.RoutedAddress) {
 	_, up := s.Alive[host]
@@ -145,9 +154,10 @@ func AddressesThrough(s *registry.Snapshot, host string, now time.Time) (list []
 			r := s.AddressReport(primary, of)
 			found := condition.List(v.Name, arrivalRule(of, primary, r.Arrival))
 			s.Noted.Apply(found, now)
-			_, unused := isSilentAt(s, v, address)
-			unused = unused && s.AgentOf(v, address).ID == "" && r.Arrival != client.ArrivalMoving && r.Arrival != client.ArrivesElsewhere
-			if primary == host || !r.Settled && !unused && !slices.ContainsFunc(found, isAcceptedByOperator) {
+			_, steadilySilent := isSilentAt(s, v, address)
+			unused := steadilySilent && s.AgentOf(v, address).ID == "" && !isForwarded(r.Arrival)
+			mayArriveElsewhere := !r.Settled && !unused && !slices.ContainsFunc(found, isAcceptedByOperator)
+			if primary == host || mayArriveElsewhere {
 				list = append(list, of)
 			}
 		}
@@ -158,9 +168,9 @@ func AddressesThrough(s *registry.Snapshot, host string, now time.Time) (list []
 func isAcceptedByOperator(c client.Condition) bool { return c.Muted != nil && condition.Accepted(c) }
 
 // entranceNeeds says which addresses keep a server from being switched off, after the primaries have left it.
-func (y Survey) entranceNeeds(host string) (needs string) {
-	for _, a := range AddressesThrough(y.snapshot, host, y.now) {
-		if y.snapshot.Claims[a.VM].Node != host {
+func (sv Survey) entranceNeeds(host string) (needs string) {
+	for _, a := range AddressesThrough(sv.snapshot, host, sv.now) {
+		if sv.snapshot.Claims[a.VM].Node != host {
 			needs = client.Joined(needs, fmt.Sprintf("the address %v of %s may still arrive through it", a.Address, a.VM))
 		}
 	}

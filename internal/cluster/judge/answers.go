@@ -12,7 +12,7 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// The tests of the LAN give a client.Answer each (lan.go). The rules in this file turn those into conditions.
+// Each test of the LAN gives a client.Answer (lan.go). The rules in this file turn those answers into conditions.
 
 func no(why string) client.Answer { return client.Answer{Verdict: client.No, Detail: why} }
 
@@ -33,24 +33,24 @@ func segmentName(in registry.Segment) string {
 }
 
 // lanRules find the segments in which the guest is not reached, or may not be.
-func (t *findings) lanRules() (list []condition.Finding) {
-	for _, in := range t.segments {
-		r := t.reachIn(in)
-		f := condition.Finding{Subject: segmentName(in), Evidence: r.Detail, Host: t.primary.name}
+func (ev *vmEvidence) lanRules() (list []condition.Finding) {
+	for _, in := range ev.segments {
+		r := ev.reachIn(in)
+		f := condition.Finding{Subject: segmentName(in), Evidence: r.Detail, Host: ev.primary.name}
 		switch {
 		case r.Verdict == client.Yes:
 			continue
 		case r.Verdict == client.No:
-			f.Kind, f.Summary = condition.CutOff, "the guest is cut off from "+t.lanName(in)
-			if tap := t.tap(t.primary, in.Card); tap.State == client.Down {
+			f.Kind, f.Summary = condition.CutOff, "the guest is cut off from "+ev.lanName(in)
+			if tap := ev.tap(ev.primary, in.Card); tap.State == client.Down {
 				f.Cause, f.Evidence = tap.Subject(), ""
 			} else {
-				f.Component = client.Subject(client.KindService, t.vm.Name)
+				f.Component = client.Subject(client.KindService, ev.vm.Name)
 			}
 		case r.Doubt == client.DoubtPath:
-			f.Kind, f.Summary = condition.PathUnproven, "the guest may be cut off from "+t.lanName(in)
+			f.Kind, f.Summary = condition.PathUnproven, "the guest may be cut off from "+ev.lanName(in)
 		default:
-			f = t.pending(r.Detail)
+			f = ev.pending(r.Detail)
 		}
 		list = append(list, f)
 	}
@@ -58,31 +58,34 @@ func (t *findings) lanRules() (list []condition.Finding) {
 }
 
 // blockedRule finds a bridge or a switch that is known to be down between the guest and its clients.
-func (t *findings) blockedRule(health []client.Component) (list []condition.Finding) {
+func (ev *vmEvidence) blockedRule(health []client.Component) (list []condition.Finding) {
 	for _, c := range health {
-		bridge := client.LeadsToLAN(c.Kind) && c.Host == t.primary.name
-		failsHere := c.Kind == client.KindSwitch && t.checks[c.Subject()][t.primary.name].Trouble != ""
-		if c.State == client.Down && (failsHere || bridge && !t.reach().proven) {
-			list = append(list, condition.Finding{Kind: condition.CutOff, Subject: c.Name, Host: t.primary.name, Cause: c.Subject(),
+		if c.State != client.Down {
+			continue
+		}
+		primaryBridge := client.LeadsToLAN(c.Kind) && c.Host == ev.primary.name
+		switchFailsPrimary := c.Kind == client.KindSwitch && ev.checks[c.Subject()][ev.primary.name].Trouble != ""
+		if switchFailsPrimary || primaryBridge && !ev.reach().proven {
+			list = append(list, condition.Finding{Kind: condition.CutOff, Subject: c.Name, Host: ev.primary.name, Cause: c.Subject(),
 				Summary: "the guest is cut off, because " + c.Title() + " is down"})
 		}
 	}
 	return list
 }
 
-// takeoverRules find the doubts whether the backup on a host could take over. partRule finds what is known to be down.
-func (t *findings) takeoverRules(o *observer) (list []condition.Finding) {
+// takeoverRules find what leaves it unknown whether the backup on a host could take over. partRule finds what is known to be down.
+func (ev *vmEvidence) takeoverRules(o *observer) (list []condition.Finding) {
 	add := func(kind client.ConditionKind, subject, what, evidence string) {
 		list = append(list, condition.Finding{Kind: kind, Subject: subject, Host: o.name, Summary: "the backup on " + o.name + " " + what, Evidence: evidence})
 	}
 	const untested = "has not finished its first rehearsal"
 	if !o.rehearses {
-		if t.snapshot != nil { // without etcd, no other host's reports are known
+		if ev.snapshot != nil { // without etcd, no other host's reports are known
 			add(condition.Unrehearsed, o.name, "reports no rehearsals", "its daemon is stopped, or the copy is of an older release")
 		}
 		return list
 	}
-	for _, r := range t.rehearsals(o.name) {
+	for _, r := range ev.rehearsals(o.name) {
 		switch {
 		case r.Test == client.TestFrames, r.Result == client.Passed:
 		case r.Result == client.Pending:
@@ -91,18 +94,18 @@ func (t *findings) takeoverRules(o *observer) (list []condition.Finding) {
 			add(condition.Unrehearsed, o.name+" link", "does not reach its primary's host", r.Detail)
 		}
 	}
-	for _, in := range t.segments {
+	for _, in := range ev.segments {
 		subject := o.name + " " + segmentName(in)
-		switch a := t.takeoverIn(o, in); a.Doubt {
+		switch a := ev.takeoverIn(o, in); a.Doubt {
 		case client.DoubtStarting:
 			add(condition.BackupUntested, o.name, untested, "")
 		case client.DoubtPending:
 			add(condition.BackupTested, o.name, "is being tested", a.Detail)
 		case client.DoubtTakeover:
-			add(condition.TakeoverUnproven, subject, "may be cut off from "+t.lanName(in), a.Detail)
+			add(condition.TakeoverUnproven, subject, "may be cut off from "+ev.lanName(in), a.Detail)
 		case client.DoubtUnrehearsed:
-			add(condition.Unrehearsed, subject, "can't test its way to "+t.lanName(in), a.Detail)
-			if t.isRouted(in) {
+			add(condition.Unrehearsed, subject, "can't test its way to "+ev.lanName(in), a.Detail)
+			if ev.isRouted(in) {
 				f := &list[len(list)-1]
 				f.Summary, f.Variant = "nothing shows that the network would follow the guest to "+o.name, condition.OnRoutedCard
 			}
@@ -111,29 +114,29 @@ func (t *findings) takeoverRules(o *observer) (list []condition.Finding) {
 	return list
 }
 
-// takeoverProof is the answer for a backup while no condition speaks against it.
-func (t *findings) takeoverProof(o *observer) condition.Takeover {
-	checked := t.now
-	for _, r := range t.rehearsals(o.name) {
+// takeoverProof returns the answer for a backup that has no condition. It is as old as the oldest test that it rests on.
+func (ev *vmEvidence) takeoverProof(o *observer) condition.Takeover {
+	checked := ev.now
+	for _, r := range ev.rehearsals(o.name) {
 		if r.Test != client.TestFrames {
 			checked = older(checked, r.Passed)
 		}
 	}
-	for _, in := range t.segments {
-		checked = older(checked, t.takeoverIn(o, in).Checked)
+	for _, in := range ev.segments {
+		checked = older(checked, ev.takeoverIn(o, in).Checked)
 	}
 	return condition.Takeover{Host: o.name, Answer: yes("the backup on "+o.name+" passes its rehearsals", checked)}
 }
 
 // takeoverIn says whether the guest would be reached in a segment if it ran on a host.
-func (t *findings) takeoverIn(o *observer, in registry.Segment) client.Answer {
-	if t.isRouted(in) {
-		return t.routedTakeover(o, in)
+func (ev *vmEvidence) takeoverIn(o *observer, in registry.Segment) client.Answer {
+	if ev.isRouted(in) {
+		return ev.routedTakeover(o, in)
 	}
-	a := t.attachment(o, in)
-	_, seen := t.sighting(in)
-	neverPassed := o.find(client.TestFrames, in).At.IsZero() || slices.Contains(t.proof.Suspects, o.name)
-	unheard := t.primary.find(client.TestAddress, in).Proven() && o.find(client.TestAddress, in).Unsuccessful()
+	a := ev.attachment(o, in)
+	_, seen := ev.proofOfReach(in)
+	neverPassed := o.find(client.TestFrames, in).At.IsZero() || slices.Contains(ev.proof.Suspects, o.name)
+	unheard := ev.primary.find(client.TestAddress, in).Proven() && o.find(client.TestAddress, in).Unsuccessful()
 	switch {
 	case a.Doubt == client.DoubtPending && neverPassed:
 		a.Doubt = client.DoubtStarting

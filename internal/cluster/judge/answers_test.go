@@ -62,9 +62,9 @@ func (p pair) judge() (client.VMInfo, cluster.Instance) {
 	i := client.VMInfo{VM: p.VMs[0],
 		Primary: &client.CopyInfo{Node: "a", State: "running"}, Backup: &client.CopyInfo{Node: "b", State: "protected"}}
 	in := cluster.Instance{Primary: cluster.Copy{Host: "a", State: cluster.Running}, Backup: cluster.Copy{Host: "b", State: cluster.Protected}}
-	y := SurveyOf(p.Snapshot, noon.Add(time.Second))
-	y.Describe(&i, FactsOf(p.Snapshot, i.VM, nil))
-	y.ObserveFitness(i.VM, &in)
+	sv := SurveyOf(p.Snapshot, noon.Add(time.Second))
+	sv.Describe(&i, FactsOf(p.Snapshot, i.VM, nil))
+	sv.ObserveFitness(i.VM, &in)
 	return i, in
 }
 
@@ -128,12 +128,12 @@ func TestWaitingCopyKnowsNoAnswer(t *testing.T) {
 	p.set("a", client.Failed, client.TestAddress, client.TestPing)
 	for waits, want := range map[bool]client.Verdict{false: client.No, true: client.NotKnown} {
 		i := client.VMInfo{VM: p.VMs[0], Primary: &client.CopyInfo{Node: "a", State: "running"}}
-		y := SurveyAlone("a", p.Nodes, p.Alive["a"].Health, noon)
+		sv := SurveyAlone("a", p.Nodes, p.Alive["a"].Health, noon)
 		f := FactsOf(p.Snapshot, i.VM, nil).Alone()
 		if waits {
 			f.Waiting = "it has lost its other copy"
 		}
-		y.Describe(&i, f)
+		sv.Describe(&i, f)
 		silent := slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Kind == client.KindService })
 		if i.GuestAnswers.Verdict != want || silent == waits || len(i.GuestAnswers.Evidence) == 0 {
 			t.Errorf("it waits: %v: %+v; %s", waits, i.GuestAnswers, i.Detail)

@@ -16,22 +16,22 @@ import (
 type serviceCheck struct {
 	name    string // as the subject of a condition
 	title   string // in a sentence
-	digest  string // empty for the service port
+	digest  string // identifies the check's settings and secret; empty for the service port
 	overLAN bool
-	warns   bool
+	warns   bool // it has severity=warning, so it does not decide whether the guest serves
 }
 
 // serviceChecks are the checks that decide whether the guest serves.
-func (t *findings) serviceChecks() []serviceCheck {
-	return slices.DeleteFunc(t.allChecks(), func(c serviceCheck) bool { return c.warns })
+func (ev *vmEvidence) serviceChecks() []serviceCheck {
+	return slices.DeleteFunc(ev.allChecks(), func(c serviceCheck) bool { return c.warns })
 }
 
-func (t *findings) allChecks() (list []serviceCheck) {
-	if port := t.vm.Spec.Service; port != 0 {
+func (ev *vmEvidence) allChecks() (list []serviceCheck) {
+	if port := ev.vm.Spec.Service; port != 0 {
 		list = append(list, serviceCheck{name: vmspec.PortCheck, title: fmt.Sprintf("port %d", port), overLAN: true})
 	}
-	for _, c := range vmspec.ServiceChecks(t.vm.Spec) {
-		list = append(list, serviceCheck{name: c.Name, title: "the check " + c.Name, digest: c.Digest() + t.proof.Secrets[c.Secret].ID,
+	for _, c := range vmspec.ServiceChecks(ev.vm.Spec) {
+		list = append(list, serviceCheck{name: c.Name, title: "the check " + c.Name, digest: c.Digest() + ev.proof.Secrets[c.Secret].ID,
 			overLAN: c.Protocol != vmspec.Command, warns: c.Warns})
 	}
 	return list
@@ -46,23 +46,23 @@ func (c serviceCheck) find(o *observer) registry.Finding {
 
 func (o *observer) port() registry.Finding { return o.find(client.TestPort, registry.Segment{}) }
 
-// passer returns a host that passes a check, if possible not the primary's. It is nil if none does.
-func (t *findings) passer(c serviceCheck) *observer {
-	if o := t.besides(t.primary, func(o *observer) bool { return c.find(o).Passes() }); o != nil {
+// passingHost returns a host that passes a check, if possible not the primary's. It is nil if none does.
+func (ev *vmEvidence) passingHost(c serviceCheck) *observer {
+	if o := ev.otherHost(ev.primary, func(o *observer) bool { return c.find(o).Passes() }); o != nil {
 		return o
 	}
-	if c.find(t.primary).Passes() {
-		return t.primary
+	if c.find(ev.primary).Passes() {
+		return ev.primary
 	}
 	return nil
 }
 
-// servesOverLAN is a yes if the guest passes a check that goes through its network card. Otherwise it is empty.
-func (t *findings) servesOverLAN() (a client.Answer) {
-	for _, c := range t.serviceChecks() {
-		switch o := t.passer(c); {
+// servesOverLAN returns a yes if the guest passes a check that goes through its network card, and otherwise an empty answer.
+func (ev *vmEvidence) servesOverLAN() (a client.Answer) {
+	for _, c := range ev.serviceChecks() {
+		switch o := ev.passingHost(c); {
 		case o == nil, !c.overLAN:
-		case o == t.primary:
+		case o == ev.primary:
 			a = yes("it has answered only its own host, "+o.name, c.find(o).At)
 		default:
 			return yes("it answers host "+o.name, c.find(o).At)
@@ -72,18 +72,19 @@ func (t *findings) servesOverLAN() (a client.Answer) {
 }
 
 // checkRules find the checks that no host passes, and those that only the guest's own host does.
-func (t *findings) checkRules() (list []condition.Finding) {
-	for _, c := range t.serviceChecks() {
-		o := t.passer(c)
+func (ev *vmEvidence) checkRules() (list []condition.Finding) {
+	for _, c := range ev.serviceChecks() {
+		o := ev.passingHost(c)
 		if o == nil {
-			list = append(list, t.unanswered(t.failure(c))...)
+			list = append(list, ev.unanswered(ev.failure(c))...)
 			continue
 		}
 		misses := func(other *observer) bool {
 			f := c.find(other)
 			return f.Unsuccessful() && other.find(client.TestAddress, f.Segment()).Proven()
 		}
-		if o == t.primary && c.digest != "" && c.find(o).Proven() && t.besides(o, misses) != nil { // cutOff does this for the service port
+		provenOnOwnHost := o == ev.primary && c.find(o).Proven()
+		if c.digest != "" && provenOnOwnHost && ev.otherHost(o, misses) != nil { // cutOff does this for the service port
 			list = append(list, condition.Finding{Kind: condition.PathUnproven, Subject: c.name, Summary: c.title + " passes only on the guest's own host, " + o.name})
 		}
 	}
@@ -91,12 +92,12 @@ func (t *findings) checkRules() (list []condition.Finding) {
 }
 
 // warningRules find the checks that only warn, and that no host passes.
-func (t *findings) warningRules() (list []condition.Finding) {
-	for _, c := range t.allChecks() {
-		if !c.warns || t.proof.Starting || t.passer(c) != nil {
+func (ev *vmEvidence) warningRules() (list []condition.Finding) {
+	for _, c := range ev.allChecks() {
+		if !c.warns || ev.proof.Starting || ev.passingHost(c) != nil {
 			continue
 		}
-		if f := t.failure(c); !condition.Of(f.Kind).Is(condition.Transient) {
+		if f := ev.failure(c); !condition.Of(f.Kind).Is(condition.Transient) {
 			f.Kind = condition.CheckWarning
 			list = append(list, f)
 		}
@@ -104,18 +105,18 @@ func (t *findings) warningRules() (list []condition.Finding) {
 	return list
 }
 
-// failure describes a check that no host passes, by the host that knows most.
-func (t *findings) failure(c serviceCheck) condition.Finding {
+// failure describes a check that no host passes. It uses the most definite result of any host, and prefers the primary's.
+func (ev *vmEvidence) failure(c serviceCheck) condition.Finding {
 	describe := func(kind client.ConditionKind, what string, f registry.Finding) condition.Finding {
 		return condition.Finding{Kind: kind, Subject: c.name, Summary: c.title + " " + what, Evidence: f.Detail}
 	}
 	var silent, impossible registry.Finding
 	untried := false
-	for _, o := range slices.Insert(slices.Clone(t.hosts), 0, t.primary) {
+	for _, o := range slices.Insert(slices.Clone(ev.hosts), 0, ev.primary) {
 		switch f := c.find(o); {
 		case f.Refused && c.digest != "":
 			return describe(condition.CheckFailing, "fails", f)
-		case f.Result == client.Failed && (f.Refused || t.isConclusive(c, o)):
+		case f.Result == client.Failed && (f.Refused || ev.isConclusive(c, o)):
 			return describe(condition.CheckFailing, "no longer answers", f)
 		case f.Refused:
 			return describe(condition.CheckFailing, "refuses connections", f)
@@ -137,17 +138,18 @@ func (t *findings) failure(c serviceCheck) condition.Finding {
 		}
 		return f
 	}
-	return t.pending(c.title + " has not answered yet")
+	return ev.pending(c.title + " has not answered yet")
 }
 
-// isConclusive reports whether a host's failure of a check shows that the service is down. One that is silent, and does not refuse, may be
-// behind a firewall or a router that stops only the hosts. So it counts only if it has answered on the same direct path before.
-func (t *findings) isConclusive(c serviceCheck, o *observer) bool {
+// isConclusive reports whether a host's failure of a check shows that the service is down. A service that is silent, and does not
+// refuse, may be behind a firewall or a router that stops only the hosts. So silence counts only if the service has answered on the
+// same direct path before.
+func (ev *vmEvidence) isConclusive(c serviceCheck, o *observer) bool {
 	f := c.find(o)
 	switch {
-	case f.Routed, c.overLAN && t.addressing().pending:
+	case f.Routed, c.overLAN && ev.addressing().pending:
 		return false
-	case o == t.primary:
+	case o == ev.primary:
 		return f.Steady || !f.Earlier
 	}
 	return f.Steady && o.find(client.TestAddress, f.Segment()).Proven()

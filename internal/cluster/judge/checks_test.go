@@ -105,19 +105,19 @@ func TestRebootsSlowDown(t *testing.T) {
 
 // People are shown the address that clients use, and never one that the guest has given up.
 func TestShownAddress(t *testing.T) {
-	for name, c := range map[string]struct{ given, answering, want string }{
+	for name, c := range map[string]struct{ serviceAddress, answering, want string }{
 		"Docker was heard last": {"", "172.17.0.1 10.0.0.50", "10.0.0.50"},
 		"it has a new one":      {"", "10.0.0.51", "10.0.0.51"},
 		"it has none":           {"", "fe80::1", ""},
 		"one is given":          {"10.0.0.7", "10.0.0.50 10.0.0.7", "10.0.0.7"},
 	} {
 		p := newPair()
-		p.VMs[0].Spec.ServiceAddress = c.given
+		p.VMs[0].Spec.ServiceAddress = c.serviceAddress
 		f := p.set("a", client.Passed, client.TestAddress)[0]
 		for ip := range strings.FieldsSeq(c.answering) {
 			f.Answering = append(f.Answering, netip.MustParseAddr(ip))
 		}
-		if got := SurveyOf(p.Snapshot, noon).findingsOf(p.VMs[0], "a", p.Proof(p.VMs[0])).shownAddress("172.17.0.1"); got != c.want {
+		if got := SurveyOf(p.Snapshot, noon).evidenceOf(p.VMs[0], "a", p.Proof(p.VMs[0])).shownAddress("172.17.0.1"); got != c.want {
 			t.Errorf("%s: %q", name, got)
 		}
 	}
@@ -201,7 +201,7 @@ func TestFailoverTime(t *testing.T) {
 	}{{"", 0, 0, 0}, {"", 0.125, 550 * time.Millisecond, 0}, {"50ms", 0.125, 280 * time.Millisecond, 1}, {"", 1, 2300 * time.Millisecond, 1}} {
 		p := newPair()
 		p.VMs[0].Spec.FailoverTime, p.Nodes = c.setting, append(p.Nodes, client.Node{Name: "w", Witness: true, FlushSeconds: c.flush})
-		took, found := SurveyOf(p.Snapshot, noon).findingsOf(p.VMs[0], "a", registry.Proof{}).failoverTime(Facts{voters: []string{"a", "b", "w"}})
+		took, found := SurveyOf(p.Snapshot, noon).evidenceOf(p.VMs[0], "a", registry.Proof{}).failoverTime(Facts{voters: []string{"a", "b", "w"}})
 		if took != c.want || len(found) != c.warnings {
 			t.Errorf("%+v: %v, %+v", c, took, found)
 		}

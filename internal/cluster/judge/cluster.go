@@ -28,7 +28,7 @@ func ComponentRule(components []client.Component) (list []condition.Finding) {
 	for _, c := range components {
 		kind := cmp.Or(machineKinds[c.Kind], partKinds[c.Kind])
 		switch {
-		case c.Kind == client.KindEtcd: // the daemon knows more about that
+		case c.Kind == client.KindEtcd: // the daemon raises NoQuorum itself, with the reason
 		case c.Failed():
 			list = append(list, failureOf(kind, c))
 		case c.State == client.Unknown:
@@ -39,14 +39,14 @@ func ComponentRule(components []client.Component) (list []condition.Finding) {
 }
 
 // clusterConditions lists the conditions that are about no single VM.
-func (y Survey) clusterConditions(v *View, voters []string) client.Conditions {
-	found := slices.Concat(ComponentRule(v.Components), y.spaceRule(v), y.lossRule(), y.expiryRules(), y.targetRule(), y.fenceRule(), y.orderRules(), y.upgradeRule(), y.rotationRule())
-	for _, h := range y.nodes {
+func (sv Survey) clusterConditions(v *View, voters []string) client.Conditions {
+	found := slices.Concat(ComponentRule(v.Components), sv.spaceRule(v), sv.lossRule(), sv.expiryRules(), sv.targetRule(), sv.fenceRule(), sv.orderRules(), sv.upgradeRule(), sv.rotationRule())
+	for _, h := range sv.nodes {
 		if !slices.ContainsFunc(found, func(f condition.Finding) bool { return f.Kind == condition.SplitBrain }) {
-			found = append(found, SplitRule(y.snapshot.Alive[h.Name].Health)...)
+			found = append(found, SplitRule(sv.snapshot.Alive[h.Name].Health)...)
 		}
 		host := client.Subject(client.KindHost, h.Name)
-		switch state, needs := y.Maintenance(h, voters); state {
+		switch state, needs := sv.Maintenance(h, voters); state {
 		case client.MaintenanceEntering:
 			found = append(found, condition.Finding{Kind: condition.MaintenanceEntering, Subject: h.Name, Component: host,
 				Summary: host + " is being evacuated, and must stay on", Evidence: needs})
@@ -56,11 +56,11 @@ func (y Survey) clusterConditions(v *View, voters []string) client.Conditions {
 		}
 	}
 	list := condition.List("", found)
-	y.snapshot.Noted.Apply(list, y.now)
+	sv.snapshot.Noted.Apply(list, sv.now)
 	return list
 }
 
-// SplitRule finds what a server's roll call has shown. The report may be nil.
+// SplitRule finds a split brain that a server's roll call has shown. The report may be nil.
 func SplitRule(r *registry.Report) []condition.Finding {
 	if r == nil || r.Split == "" {
 		return nil
@@ -69,25 +69,25 @@ func SplitRule(r *registry.Report) []condition.Finding {
 }
 
 // rotationRule announces the rotation that ends an upgrade.
-func (y Survey) rotationRule() []condition.Finding {
-	if !y.snapshot.IsRotationDue() {
+func (sv Survey) rotationRule() []condition.Finding {
+	if !sv.snapshot.IsRotationDue() {
 		return nil
 	}
 	return []condition.Finding{{Kind: condition.RotationDue, Summary: "the cluster replaces its CA once all machines have been up for ten minutes, and releases before 0.9 can't join after that"}}
 }
 
-// wasNoted reports whether the cluster has had a condition until now.
-func (y Survey) wasNoted(kind client.ConditionKind, subject string) bool {
-	_, was := y.snapshot.Noted.Since[client.ConditionID(kind, "", subject)]
+// hadCondition reports whether the records list a condition of the cluster as current.
+func (sv Survey) hadCondition(kind client.ConditionKind, subject string) bool {
+	_, was := sv.snapshot.Noted.Since[client.ConditionID(kind, "", subject)]
 	return was
 }
 
 // Maintenance says how far a host's evacuation has come, and what still needs the host.
-func (y Survey) Maintenance(h client.Node, voters []string) (state client.Maintenance, needs string) {
+func (sv Survey) Maintenance(h client.Node, voters []string) (state client.Maintenance, needs string) {
 	if h.Evacuation == "" {
 		return "", ""
 	}
-	s := y.snapshot
+	s := sv.snapshot
 	for _, v := range s.VMs {
 		in := observe.InstanceOf(s, v)
 		here := func(c cluster.Copy) bool { return c.Host == h.Name && observe.MayRun(s, c) }
@@ -100,8 +100,8 @@ func (y Survey) Maintenance(h client.Node, voters []string) (state client.Mainte
 	if needs == "" && observe.IsEvacuating(s, h.Name) {
 		needs = "its disks and snapshots are being copied"
 	}
-	needs = client.Joined(needs, y.entranceNeeds(h.Name))
-	if y.isNeededForQuorum(h, voters) {
+	needs = client.Joined(needs, sv.entranceNeeds(h.Name))
+	if sv.isNeededForQuorum(h, voters) {
 		needs = client.Joined(needs, "etcd would lose its quorum without it")
 	}
 	if needs != "" {
@@ -110,10 +110,10 @@ func (y Survey) Maintenance(h client.Node, voters []string) (state client.Mainte
 	return client.MaintenanceReady, ""
 }
 
-func (y Survey) isNeededForQuorum(h client.Node, voters []string) bool {
+func (sv Survey) isNeededForQuorum(h client.Node, voters []string) bool {
 	others := 0
-	for _, other := range y.nodes {
-		if other.Name != h.Name && slices.Contains(voters, other.Name) && y.Node(other).State == client.Up {
+	for _, other := range sv.nodes {
+		if other.Name != h.Name && slices.Contains(voters, other.Name) && sv.Node(other).State == client.Up {
 			others++
 		}
 	}
@@ -121,9 +121,9 @@ func (y Survey) isNeededForQuorum(h client.Node, voters []string) bool {
 }
 
 // upgradeRule finds the machines that run an older release than another.
-func (y Survey) upgradeRule() []condition.Finding {
-	_, older := y.snapshot.OldestRelease()
-	if len(older) == len(y.nodes) {
+func (sv Survey) upgradeRule() []condition.Finding {
+	_, older := sv.snapshot.OldestRelease()
+	if len(older) == len(sv.nodes) {
 		return nil
 	}
 	return []condition.Finding{{Kind: condition.UpgradeUnfinished, Summary: "an upgrade is half done", Evidence: "an older release runs on " + strings.Join(older, ", ")}}
@@ -132,16 +132,17 @@ func (y Survey) upgradeRule() []condition.Finding {
 // A file system is short of space below the first of these percentages, until it is back at the second.
 const lowSpace, enoughSpace = 10, 15
 
-func isShort(free, size float64, was bool) bool {
-	return 100*free < lowSpace*size || was && 100*free < enoughSpace*size
+// isShort reports whether a file system is short of space. wasShort gives the hysteresis.
+func isShort(free, size float64, wasShort bool) bool {
+	return 100*free < lowSpace*size || wasShort && 100*free < enoughSpace*size
 }
 
-// spaceRule finds the hosts and stores whose file system for disks is filling up. One that is down stays as it was.
-func (y Survey) spaceRule(v *View) (list []condition.Finding) {
-	weigh := func(subject string, space registry.Space) {
+// spaceRule finds the hosts and stores whose file system for disks is filling up. A host or store that is down keeps its last state.
+func (sv Survey) spaceRule(v *View) (list []condition.Finding) {
+	checkSpace := func(subject string, space registry.Space) {
 		const gib = 1 << 30
 		f := condition.Finding{Kind: condition.LowSpace, Subject: subject, Component: subject, Summary: subject + " is running out of disk space"}
-		was := y.wasNoted(f.Kind, f.Subject)
+		was := sv.hadCondition(f.Kind, f.Subject)
 		if free, size := float64(space.Free), float64(space.Size); isShort(free, size, was) {
 			f.Evidence = fmt.Sprintf("%.1f of %.1f GiB (%d %%) are free", free/gib, size/gib, int(100*free/size))
 			list = append(list, f)
@@ -149,12 +150,12 @@ func (y Survey) spaceRule(v *View) (list []condition.Finding) {
 			list = append(list, f)
 		}
 	}
-	for _, h := range y.nodes {
-		weigh(client.Subject(client.KindHost, h.Name), v.Space[h.Name])
+	for _, h := range sv.nodes {
+		checkSpace(client.Subject(client.KindHost, h.Name), v.Space[h.Name])
 	}
 	for _, subject := range slices.Sorted(maps.Keys(v.Targets)) {
 		if t := v.Targets[subject]; t.Kind == client.KindStore {
-			weigh(subject, v.StoreSpace[t.Name])
+			checkSpace(subject, v.StoreSpace[t.Name])
 		}
 	}
 	return list

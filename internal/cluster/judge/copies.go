@@ -14,10 +14,10 @@ import (
 	"tandem/internal/cluster/paths"
 )
 
-// copyRules find what is missing of a VM's copies, by the planner's word.
+// copyRules find what is missing of a VM's copies, according to the planner.
 func copyRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
 	plan := f.Plan
-	if plan.Word == cluster.IsStarting && isStillborn(i) {
+	if plan.Word == cluster.IsStarting && backupCannotStart(i) {
 		plan.Word, plan.Hold = cluster.NeedsBackup, cluster.NoHold
 	}
 	add := func(kind client.ConditionKind, summary string, evidence ...string) {
@@ -63,8 +63,8 @@ func isRunning(c *client.CopyInfo) bool {
 	return c != nil && !slices.Contains(ended, c.State)
 }
 
-// isStillborn reports whether a backup will never start, because it was ordered before its host was known to be out of reach.
-func isStillborn(i *client.VMInfo) bool {
+// backupCannotStart reports whether the backup was ordered before its host was known to be out of reach.
+func backupCannotStart(i *client.VMInfo) bool {
 	if i.Backup == nil || i.Next != nil {
 		return false
 	}
@@ -73,7 +73,7 @@ func isStillborn(i *client.VMInfo) bool {
 	return isDown(i, host) || isDown(i, link)
 }
 
-// lostMachines names the hosts, witnesses and links that a VM misses.
+// lostMachines names the hosts, witnesses and links of a VM that are down.
 func lostMachines(i *client.VMInfo) (text string) {
 	for _, c := range i.Health {
 		if _, isMachine := machineKinds[c.Kind]; isMachine && c.State == client.Down {

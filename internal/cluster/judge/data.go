@@ -20,7 +20,8 @@ func dataRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
 	switch fill := i.Filling; {
 	case fill == nil:
 		reachable := func(c client.DiskCopy) bool { return c.State == client.DiskCurrent && !c.HostDown }
-		if f.away != "" && !slices.ContainsFunc(i.DiskCopies, reachable) && i.Epoch > 0 && !i.Deleted {
+		hasDisks := i.Epoch > 0 && !i.Deleted
+		if hasDisks && f.away != "" && !slices.ContainsFunc(i.DiskCopies, reachable) {
 			add(condition.DisksAway, "its disks are out of reach", f.away)
 		}
 	case fill.Over == "":

@@ -12,21 +12,21 @@ import (
 )
 
 // addEvidence lists the tests behind a VM's two answers.
-func (t *findings) addEvidence(i *client.VMInfo) {
-	for _, o := range t.hosts {
+func (ev *vmEvidence) addEvidence(i *client.VMInfo) {
+	for _, o := range ev.hosts {
 		for f := range o.asked.All {
 			ofGuest := f.Test.AsksGuest() || f.Test == client.TestCheck
-			if ofGuest || !f.Test.IsRehearsal() && slices.Contains(t.segments, f.Segment()) {
+			if ofGuest || !f.Test.IsRehearsal() && slices.Contains(ev.segments, f.Segment()) {
 				i.GuestAnswers.Evidence = append(i.GuestAnswers.Evidence, observation(o.name, f))
 			}
 		}
 	}
 	for _, host := range HostsOfCopies(i) {
-		i.FailoverWorks.Evidence = append(i.FailoverWorks.Evidence, t.rehearsals(host)...)
+		i.FailoverWorks.Evidence = append(i.FailoverWorks.Evidence, ev.rehearsals(host)...)
 	}
 	served := map[string]time.Time{}
 	for _, b := range i.Backups() {
-		if at, has := t.proof.Served[b.Node]; has {
+		if at, has := ev.proof.Served[b.Node]; has {
 			served[b.Node] = at
 			i.FailoverWorks.Served = served
 		}
@@ -41,19 +41,19 @@ func observation(host string, f registry.Finding) client.Observation {
 	return o
 }
 
-// rehearsals lists the tests of one host's copy, and for a backup that of the network to its primary.
-func (t *findings) rehearsals(host string) (list []client.Observation) {
-	for f := range t.host(host).rehearsed.All {
+// rehearsals lists the tests of one host's copy, and for a backup also the test of the link to its primary.
+func (ev *vmEvidence) rehearsals(host string) (list []client.Observation) {
+	for f := range ev.host(host).rehearsed.All {
 		if f.Test.IsRehearsal() {
 			list = append(list, observation(host, f))
 		}
 	}
-	if host == t.primary.name || len(list) == 0 {
+	if host == ev.primary.name || len(list) == 0 {
 		return list
 	}
-	links := t.LinksBetween(nodeNamed(t.nodes, host), nodeNamed(t.nodes, t.primary.name))
+	links := ev.LinksBetween(nodeNamed(ev.nodes, host), nodeNamed(ev.nodes, ev.primary.name))
 	if slices.ContainsFunc(links, func(c client.Component) bool { return c.State == client.Up }) {
-		return append(list, client.Observation{Test: client.TestLink, Host: host, Result: client.Passed, Passed: t.reports[host].Checked})
+		return append(list, client.Observation{Test: client.TestLink, Host: host, Result: client.Passed, Passed: ev.reports[host].Checked})
 	}
 	if at := slices.IndexFunc(links, client.Component.Failed); at >= 0 {
 		return append(list, client.Observation{Test: client.TestLink, Host: host, Result: client.Failed, Detail: links[at].String(), Passed: links[at].Since})

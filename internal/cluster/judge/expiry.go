@@ -22,28 +22,28 @@ const (
 )
 
 // expiryRules find the certificates and tokens that will soon expire.
-func (y Survey) expiryRules() []condition.Finding {
-	return slices.Concat(y.caRule(), y.certificateRule(), y.tokenRule())
+func (sv Survey) expiryRules() []condition.Finding {
+	return slices.Concat(sv.caRule(), sv.certificateRule(), sv.tokenRule())
 }
 
-func (y Survey) caRule() []condition.Finding {
-	cas, err := certs.Parse(y.snapshot.Trust.CA)
-	if err != nil || len(cas) == 0 || cas[0].NotAfter.Sub(y.now) > caNotice {
+func (sv Survey) caRule() []condition.Finding {
+	cas, err := certs.Parse(sv.snapshot.Trust.CA)
+	if err != nil || len(cas) == 0 || cas[0].NotAfter.Sub(sv.now) > caNotice {
 		return nil
 	}
 	return []condition.Finding{{Kind: condition.CAExpiring, Summary: "the cluster's CA expires on " + date(cas[0].NotAfter)}}
 }
 
-// certificateRule finds the machines whose renewal is long overdue. One that is down can't renew, and catches up when it returns,
-// so it stays as it was.
-func (y Survey) certificateRule() (list []condition.Finding) {
-	for _, h := range y.nodes {
+// certificateRule finds the machines whose renewal is long overdue. A machine that is down can't renew, and catches up when it
+// returns, so it keeps its last state.
+func (sv Survey) certificateRule() (list []condition.Finding) {
+	for _, h := range sv.nodes {
 		c := h.Certificate
 		if h.Release < client.Release08 || c.Renew == 0 { // an older daemon leaves the time of an earlier certificate there
 			continue
 		}
-		overdue := y.now.Unix() > c.Renew+(c.Until-c.Renew)/4
-		if overdue && (y.Node(h).State == client.Up || y.wasNoted(condition.CertificateExpiring, h.Name)) {
+		overdue := sv.now.Unix() > c.Renew+(c.Until-c.Renew)/4
+		if overdue && (sv.Node(h).State == client.Up || sv.hadCondition(condition.CertificateExpiring, h.Name)) {
 			list = append(list, condition.Finding{Kind: condition.CertificateExpiring, Subject: h.Name,
 				Summary:  "the certificate of " + h.Name + " expires on " + date(time.Unix(c.Until, 0)),
 				Evidence: "its daemon should have renewed it on " + date(time.Unix(c.Renew, 0))})
@@ -52,11 +52,12 @@ func (y Survey) certificateRule() (list []condition.Finding) {
 	return list
 }
 
-func (y Survey) tokenRule() (list []condition.Finding) {
-	tokens := slices.Collect(maps.Values(y.snapshot.Tokens))
-	for _, id := range slices.Sorted(maps.Keys(y.snapshot.Tokens)) {
-		t := y.snapshot.Tokens[id]
-		if t.Expires.IsZero() || t.Expires.Sub(t.Made) < lastingToken || t.Expires.Sub(y.now) > tokenNotice {
+// tokenRule finds the long-lived API tokens that expire soon and have no successor with the same name.
+func (sv Survey) tokenRule() (list []condition.Finding) {
+	tokens := slices.Collect(maps.Values(sv.snapshot.Tokens))
+	for _, id := range slices.Sorted(maps.Keys(sv.snapshot.Tokens)) {
+		t := sv.snapshot.Tokens[id]
+		if t.Expires.IsZero() || t.Expires.Sub(t.Made) < lastingToken || t.Expires.Sub(sv.now) > tokenNotice {
 			continue
 		}
 		replaces := func(next client.APIToken) bool {

@@ -16,12 +16,27 @@ import (
 	"tandem/internal/core/ft"
 )
 
-// A host is unfit for a VM while one of its own checks fails for something that the VM needs: a bridge, a
-// switch, a store, or the drives for replicated disks. It is unfit too while its copy fails a rehearsal. The planner moves the VM away from it (cluster.Instance).
+// This file tells the planner which hosts are unfit for a VM. The planner then moves the VM's copies away from them.
+//
+// A host is unfit while one of its own checks fails for something that the VM needs: a bridge, an uplink, a switch, a store, or
+// the drives for replicated disks. It is also unfit while its backup fails a rehearsal that another host passes, while the guest is
+// cut off there, and while its primary is starved of CPU time.
+//
+// The rule: a primary is given up (Instance.Ailing) only for a fault that has lasted, and only for a host that shows no such fault.
+//
+//  1. A check must have failed for its grace, which is longer than the other hosts need to report the same fault. So a fault
+//     that all hosts share makes them all unfit before it moves anything.
+//  2. Another host stays unfit for OtherGrace after its check passes again. So the end of a shared fault moves nothing either.
+//  3. A failed test of the LAN counts only if its other end is known to work (lan.go), and a host that is tested must be attached
+//     to each of the guest's segments, or at least better than the primary's host (isBetterHost).
+//  4. Only the primary's host can be tested for filters on the guest's own addresses, so a move may make things worse. The guest
+//     then returns to the last host that served it (fallbackHost), and the proof bars the host that failed (memory.go).
+//
+// A wrong verdict costs a move, but no data: a move is an ordinary handover (package ft). The rule assumes that the hosts
+// check on time, and 1 and 2 assume that their clocks agree to well within OtherGrace. Rule 3 of test/truth checks the outcome.
 
 const (
-	// Hosts notice a fault that they all have at different moments, and the end of it too. So a primary is
-	// given up only after its fault has lasted for a while, and only for a host that has been well for a while.
+	// Hosts notice the start and the end of a shared fault at different moments. The graces cover that difference.
 	bridgeGrace = 1500 * time.Millisecond
 	OtherGrace  = 3 * time.Second
 	// A fault dates from the first check that it failed. If a store or a switch falls silent, the checks must time
@@ -56,32 +71,34 @@ func needsOf(s client.Spec) (list []need) {
 }
 
 // ObserveFitness tells the planner which hosts can't serve a VM.
-func (y Survey) ObserveFitness(v client.VM, in *cluster.Instance) {
+func (sv Survey) ObserveFitness(v client.VM, in *cluster.Instance) {
 	for _, n := range needsOf(v.Spec) {
-		if in.Primary.State == cluster.Running && y.failsEverywhere(n.subject) {
+		if in.Primary.State == cluster.Running && sv.failsEverywhere(n.subject) {
 			continue
 		}
-		for host, check := range y.checks[n.subject] {
-			age, primary := y.now.Sub(check.Since), host == in.Primary.Host
+		for host, check := range sv.checks[n.subject] {
+			age, primary := sv.now.Sub(check.Since), host == in.Primary.Host
 			recovering := !primary && age >= 0 && age < OtherGrace
 			if check.Trouble != "" || recovering {
 				in.Unfit = append(in.Unfit, host)
 			}
-			in.Ailing = in.Ailing || primary && check.Trouble != "" && age >= n.grace
+			if primary && check.Trouble != "" && age >= n.grace {
+				in.Ailing = true
+			}
 		}
 	}
-	t := y.findingsOf(v, in.Primary.Host, y.snapshot.Proof(v))
-	t.observeRehearsals(in)
+	ev := sv.evidenceOf(v, in.Primary.Host, sv.snapshot.Proof(v))
+	ev.observeRehearsals(in)
 	if in.Primary.State == cluster.Running {
-		t.observeLAN(in)
+		ev.observeLAN(in)
 	}
 	in.Unfit = slices.Compact(slices.Sorted(slices.Values(in.Unfit)))
 }
 
-// failsEverywhere reports whether all hosts find a bridge cut off. Then the fault is not theirs, and a doubtful backup is
+// failsEverywhere reports whether all hosts find a bridge cut off. The fault is then in the LAN, and a backup that may be cut off is
 // better than none. That does not hold for the other needs, because no copy starts without them.
-func (y Survey) failsEverywhere(subject string) bool {
-	return client.LeadsToLAN(client.KindOf(subject)) && len(y.checks[subject]) > 1 && y.judge(client.Component{}, subject).State == client.Down
+func (sv Survey) failsEverywhere(subject string) bool {
+	return client.LeadsToLAN(client.KindOf(subject)) && len(sv.checks[subject]) > 1 && sv.withState(client.Component{}, subject).State == client.Down
 }
 
 func hasProtectedBackup(in *cluster.Instance) bool {
@@ -90,15 +107,16 @@ func hasProtectedBackup(in *cluster.Instance) bool {
 
 // observeRehearsals adds the hosts whose backups fail a rehearsal that another copy passes. A primary reports the errors
 // of its own disks, and needs the arbiter only when it has no backup to move to.
-func (t *findings) observeRehearsals(in *cluster.Instance) {
-	for _, o := range t.hosts {
+func (ev *vmEvidence) observeRehearsals(in *cluster.Instance) {
+	for _, o := range ev.hosts {
 		failed := o.faults()
 		if hasProtectedBackup(in) { // so that a backup does not move back and forth between hosts that have the same fault
 			failed = slices.AppendSeq(failed, o.former.All)
 		}
-		if o != t.primary && slices.ContainsFunc(failed, func(f registry.Finding) bool {
-			return f.Test.IsRehearsal() && f.Unsuccessful() && t.provenBesides(o, f.Test, f.Segment())
-		}) {
+		passesElsewhere := func(f registry.Finding) bool {
+			return f.Test.IsRehearsal() && f.Unsuccessful() && ev.provenOnOtherHost(o, f.Test, f.Segment())
+		}
+		if o != ev.primary && slices.ContainsFunc(failed, passesElsewhere) {
 			in.Unfit = append(in.Unfit, o.name)
 		}
 	}
@@ -106,75 +124,82 @@ func (t *findings) observeRehearsals(in *cluster.Instance) {
 
 // observeLAN adds the hosts on which the guest is not reached, or would not be. Such a host may still get a VM's only
 // backup, which keeps its disks current and shows when the fault has ended.
-func (t *findings) observeLAN(in *cluster.Instance) {
-	r := t.reach()
-	retreat := t.retreat(r)
-	leaves := r.Verdict == client.No || retreat != ""
+func (ev *vmEvidence) observeLAN(in *cluster.Instance) {
+	r := ev.reach()
+	fallback := ev.fallbackHost(r)
+	mustLeave := r.Verdict == client.No || fallback != ""
 	var unfit []string
-	refuge := false
-	for _, o := range t.hosts {
-		_, barred := t.proof.Barred[o.name]
-		asked := t.vm.Move != nil && !t.vm.Move.Ended() && t.vm.Move.To == o.name
+	hasFitHost := false
+	for _, o := range ev.hosts {
+		if o == ev.primary {
+			continue
+		}
 		tested := o.asked.Owner != "" || o.rehearses
-		bad := slices.ContainsFunc(t.segments, func(s registry.Segment) bool {
-			return t.attachment(o, s).Verdict == client.No || leaves && tested && !t.isRefuge(o, s) ||
-				leaves && hasProtectedBackup(in) && o.former.Find(client.TestFrames, s).Unsuccessful()
-		})
-		switch {
-		case o == t.primary:
-		case bad, !asked && o.name != retreat && (barred || !o.rehearses && slices.Contains(t.proof.Suspects, o.name)):
+		failsIn := func(s registry.Segment) bool {
+			noBetter := tested && !ev.isBetterHost(o, s)
+			lastBackupFailed := hasProtectedBackup(in) && o.former.Find(client.TestFrames, s).Unsuccessful()
+			return ev.attachment(o, s).Verdict == client.No || mustLeave && (noBetter || lastBackupFailed)
+		}
+		_, barred := ev.proof.Barred[o.name]
+		failedBefore := barred || !o.rehearses && slices.Contains(ev.proof.Suspects, o.name)
+		chosenByOperator := ev.vm.Move != nil && !ev.vm.Move.Ended() && ev.vm.Move.To == o.name
+		mayTryAgain := chosenByOperator || o.name == fallback
+		if slices.ContainsFunc(ev.segments, failsIn) || failedBefore && !mayTryAgain {
 			unfit = append(unfit, o.name)
-		default:
-			refuge = true
+		} else {
+			hasFitHost = true
 		}
 	}
-	if !t.vm.FT || hasProtectedBackup(in) || refuge {
+	if !ev.vm.FT || hasProtectedBackup(in) || hasFitHost {
 		in.Unfit = append(in.Unfit, unfit...)
 	}
-	if leaves && refuge {
-		in.Unfit, in.Ailing = append(in.Unfit, t.primary.name), true
-		in.Retreats = t.proof.Server != "" && t.proof.Server != t.primary.name
+	if mustLeave && hasFitHost {
+		in.Unfit, in.Ailing = append(in.Unfit, ev.primary.name), true
+		in.Retreats = ev.proof.Server != "" && ev.proof.Server != ev.primary.name
 	}
 }
 
-// isRefuge reports whether there is evidence that a host is attached to a segment, or at least better than the primary's.
-func (t *findings) isRefuge(o *observer, in registry.Segment) bool {
-	a := t.attachment(o, in)
-	return a.Verdict == client.Yes || a.Doubt != client.DoubtPending && o.hearsLAN(in) && t.outdone(t.primary, in)
+// isBetterHost reports whether there is evidence that a host is attached to a segment, or at least better attached than the primary's host.
+func (ev *vmEvidence) isBetterHost(o *observer, in registry.Segment) bool {
+	a := ev.attachment(o, in)
+	return a.Verdict == client.Yes || a.Doubt != client.DoubtPending && o.hearsLAN(in) && ev.isWorseAttached(ev.primary, in)
 }
 
-// retreat returns the host that a guest goes back to, because it was reached there and has not been since it left.
-// That host may be barred: if the guest is not reached on either, the test that barred it may have been at fault.
-func (t *findings) retreat(r reach) string {
-	last := t.proof.Server
-	unheard := r.Doubt == client.DoubtPath && slices.ContainsFunc(t.segments, func(in registry.Segment) bool {
-		return t.attachment(t.primary, in).Verdict == client.Yes && t.attachment(t.host(last), in).Verdict == client.Yes &&
-			t.primary.find(client.TestAddress, in).Proven() && t.host(last).find(client.TestAddress, in).Unsuccessful()
-	})
-	conclusive := t.proof.Barred[last].Test == client.TestGuestMAC
-	if last == t.primary.name || conclusive || r.Verdict != client.No && !unheard {
+// fallbackHost returns the host that a guest goes back to, because it was reached there and has not been reached since it left.
+// That host may be barred: if the guest is reached on neither host, the test that barred it may have been at fault.
+func (ev *vmEvidence) fallbackHost(r reach) string {
+	last := ev.proof.Server
+	unheardByLast := func(in registry.Segment) bool {
+		bothAttached := ev.attachment(ev.primary, in).Verdict == client.Yes && ev.attachment(ev.host(last), in).Verdict == client.Yes
+		return bothAttached && ev.primary.find(client.TestAddress, in).Proven() && ev.host(last).find(client.TestAddress, in).Unsuccessful()
+	}
+	unreached := r.Verdict == client.No || r.Doubt == client.DoubtPath && slices.ContainsFunc(ev.segments, unheardByLast)
+	barredConclusively := ev.proof.Barred[last].Test == client.TestGuestMAC
+	if last == ev.primary.name || barredConclusively || !unreached {
 		return ""
 	}
 	return last
 }
 
-// StartHost is the host on which a VM should start, if that matters. While some host is known to cut the guest off, it is the last one that did not.
+// StartHost returns the host on which a VM should start, if that matters. That is the host in its settings. But while some host is
+// known to cut the guest off, and the settings name no other, it is the last host on which the guest was reached.
 func StartHost(s *registry.Snapshot, v client.VM) string {
 	p := s.Proof(v)
 	bad := slices.AppendSeq(slices.Clone(p.Suspects), maps.Keys(p.Barred))
-	if len(bad) == 0 || v.Spec.Host != "" && !slices.Contains(bad, v.Spec.Host) || slices.Contains(bad, p.Server) {
+	namesGoodHost := v.Spec.Host != "" && !slices.Contains(bad, v.Spec.Host)
+	if len(bad) == 0 || namesGoodHost || slices.Contains(bad, p.Server) {
 		return v.Spec.Host
 	}
 	return cmp.Or(p.Server, v.Spec.Host)
 }
 
 // drives lists the drives of the hosts that run a copy of a VM with replicated disks.
-func (y Survey) drives(i *client.VMInfo, f Facts) (list []client.Component) {
+func (sv Survey) drives(i *client.VMInfo, f Facts) (list []client.Component) {
 	if !slices.ContainsFunc(i.Spec.Disks, vmspec.HasReplicatedAddress) {
 		return nil
 	}
-	for _, c := range y.onEachHost(i, f, client.Component{Kind: client.KindDrive}) {
-		if c.State == client.Down { // while they work, the VM's disks stand for them
+	for _, c := range sv.onEachHost(i, f, client.Component{Kind: client.KindDrive}) {
+		if c.State == client.Down { // while a drive works, the VM's disks are listed instead
 			list = append(list, c)
 		}
 	}
@@ -187,10 +212,10 @@ const StarvedText = "gets less than a tenth of the CPU time that it needs: check
 // ObserveCopies makes the host of a primary unfit if the primary is starved and some backup has enough CPU time.
 func ObserveCopies(copies map[string]registry.Copy, in *cluster.Instance) {
 	supply := func(c cluster.Copy) cpushare.Supply { return cpushare.Supply(copies[c.Host].CPU) }
-	refuge := func(b cluster.Copy) bool {
+	couldTakeOver := func(b cluster.Copy) bool {
 		return b.State == cluster.Protected && supply(b) == cpushare.Enough && !slices.Contains(in.Unfit, b.Host)
 	}
-	if supply(in.Primary) != cpushare.Starved || !slices.ContainsFunc(in.Backups(), refuge) {
+	if supply(in.Primary) != cpushare.Starved || !slices.ContainsFunc(in.Backups(), couldTakeOver) {
 		return
 	}
 	for _, c := range append(in.Backups(), in.Primary) {

@@ -18,35 +18,35 @@ import (
 )
 
 // guestRules find out whether the guest itself works, whatever lies between it and its clients.
-func (t *findings) guestRules() []condition.Finding {
-	return slices.Concat(t.withRoutedVariant(t.addressRule()), t.unusedRule(), t.rivalRule(), t.checkRules())
+func (ev *vmEvidence) guestRules() []condition.Finding {
+	return slices.Concat(ev.withRoutedVariant(ev.addressRule()), ev.unusedRule(), ev.duplicateRule(), ev.checkRules())
 }
 
-// unanswered is a finding that the guest does not answer. After a start, that says only that it is still booting.
-func (t *findings) unanswered(f condition.Finding) []condition.Finding {
+// unanswered completes a finding that the guest does not answer. Just after a start, it reports instead that the guest is still booting.
+func (ev *vmEvidence) unanswered(f condition.Finding) []condition.Finding {
 	switch {
-	case !t.proof.Starting:
+	case !ev.proof.Starting:
 		if condition.Of(f.Kind).Doubt == "" {
-			f.Component = client.Subject(client.KindService, t.vm.Name)
+			f.Component = client.Subject(client.KindService, ev.vm.Name)
 		}
 		return []condition.Finding{f}
-	case len(t.serviceChecks()) > 0, t.given.IsValid(), len(t.proof.Addresses) > 0, t.proof.Unwell:
+	case len(ev.serviceChecks()) > 0, ev.serviceAddress.IsValid(), len(ev.proof.Addresses) > 0, ev.proof.Unwell:
 		return []condition.Finding{{Kind: condition.GuestStarting, Summary: "the guest has not answered yet"}}
 	}
 	return []condition.Finding{{Kind: condition.GuestNew, Summary: "the guest has not answered yet"}}
 }
 
-// pending is a finding that a test has no result yet. A guest that has moved, was reset or was down is not protected meanwhile.
-func (t *findings) pending(summary string) condition.Finding {
-	if moved := t.proof.Server != "" && t.proof.Server != t.primary.name; moved || t.proof.Unwell || t.wasReset() {
+// pending returns a finding that a test has no result yet. A guest that has moved, was reset or was down is not protected meanwhile.
+func (ev *vmEvidence) pending(summary string) condition.Finding {
+	if moved := ev.proof.Server != "" && ev.proof.Server != ev.primary.name; moved || ev.proof.Unwell || ev.wasReset() {
 		return condition.Finding{Kind: condition.GuestRetested, Summary: summary}
 	}
 	return condition.Finding{Kind: condition.GuestTested, Summary: summary}
 }
 
 // wasReset reports whether the guest has yet to pass a test again that it had passed before its last crash or reset.
-func (t *findings) wasReset() bool {
-	for _, o := range t.hosts {
+func (ev *vmEvidence) wasReset() bool {
+	for _, o := range ev.hosts {
 		for f := range o.asked.All {
 			if f.Result == client.Pending && f.Earlier {
 				return true
@@ -56,9 +56,9 @@ func (t *findings) wasReset() bool {
 	return false
 }
 
-// rivals lists the other machines that use an address of the guest.
-func (t *findings) rivals() (list []registry.Station) {
-	for f := range t.primary.asked.All {
+// duplicates lists the other machines that use an address of the guest.
+func (ev *vmEvidence) duplicates() (list []registry.Station) {
+	for f := range ev.primary.asked.All {
 		if f.Test == client.TestUnique && f.Result == client.Failed {
 			list = append(list, f.Station)
 		}
@@ -66,36 +66,36 @@ func (t *findings) rivals() (list []registry.Station) {
 	return list
 }
 
-func (t *findings) rivalRule() (list []condition.Finding) {
-	for _, rival := range t.rivals() {
+func (ev *vmEvidence) duplicateRule() (list []condition.Finding) {
+	for _, duplicate := range ev.duplicates() {
 		list = append(list, condition.Finding{
 			Kind:      condition.DuplicateAddress,
-			Subject:   rival.IP.String(),
-			Summary:   fmt.Sprintf("another machine, %s, also answers at %s", rival.MAC, rival.IP),
-			Component: client.Subject(client.KindAddress, rival.IP.String()),
+			Subject:   duplicate.IP.String(),
+			Summary:   fmt.Sprintf("another machine, %s, also answers at %s", duplicate.MAC, duplicate.IP),
+			Component: client.Subject(client.KindAddress, duplicate.IP.String()),
 		})
 	}
-	for _, in := range t.segments {
-		if t.proof.Unwell && t.primary.find(client.TestUnique, in).Result == client.Pending {
-			list = append(list, t.pending("the guest is being asked for its addresses"))
+	for _, in := range ev.segments {
+		if ev.proof.Unwell && ev.primary.find(client.TestUnique, in).Result == client.Pending {
+			list = append(list, ev.pending("the guest is being asked for its addresses"))
 		}
 	}
 	return list
 }
 
-// addressFinding returns the evidence of the addresses that the guest has in a segment. Its own host asks the guest directly, so that
-// host's word counts. Over the LAN, a switch may answer from its table in the name of a guest that hangs.
-func (t *findings) addressFinding(in registry.Segment) registry.Finding {
-	best := t.primary.find(client.TestAddress, in)
+// addressFinding returns the result of asking for the guest's addresses in a segment. The result of the primary's host is preferred,
+// because that host asks the guest directly. Over the LAN, a switch may answer from its table on behalf of a guest that hangs.
+func (ev *vmEvidence) addressFinding(in registry.Segment) registry.Finding {
+	best := ev.primary.find(client.TestAddress, in)
 	if best.Result != "" {
 		return best
 	}
-	for _, o := range t.hosts {
+	for _, o := range ev.hosts {
 		f := o.find(client.TestAddress, in)
 		if f.Passes() {
 			return f
 		}
-		if best.Result == "" && t.attachment(o, in).Verdict == client.Yes {
+		if best.Result == "" && ev.attachment(o, in).Verdict == client.Yes {
 			best = f
 		}
 	}
@@ -104,17 +104,17 @@ func (t *findings) addressFinding(in registry.Segment) registry.Finding {
 
 // addressing is how the guest answers where its clients look for it.
 type addressing struct {
-	now, lost []netip.Addr // at which it answers, and no longer does
+	now, lost []netip.Addr // the addresses at which it answers, and those at which it no longer does
 	pending   bool
 	checked   time.Time
 }
 
-// addressing compares the guest's addresses with the one that the operator has given. Without that, the guest has to keep
+// addressing compares the guest's addresses with the --service-address. Without that setting, the guest has to keep
 // one of the addresses that it has had in each segment.
-func (t *findings) addressing() (a addressing) {
+func (ev *vmEvidence) addressing() (a addressing) {
 	asked, steady := false, true
-	for _, in := range t.segments {
-		f, had := t.addressFinding(in), t.proof.AddressesIn(in)
+	for _, in := range ev.segments {
+		f, had := ev.addressFinding(in), ev.proof.AddressesIn(in)
 		if answering := slices.DeleteFunc(slices.Clone(f.Answering), func(ip netip.Addr) bool { return !usable(ip) }); len(answering) > 0 {
 			a.now, a.checked = append(a.now, answering...), f.At
 		}
@@ -122,7 +122,7 @@ func (t *findings) addressing() (a addressing) {
 			asked, steady = true, steady && f.Steady
 		}
 		switch kept := slices.ContainsFunc(had, func(ip netip.Addr) bool { return slices.Contains(f.Answering, ip) }); {
-		case len(had) == 0, kept, t.given.IsValid():
+		case len(had) == 0, kept, ev.serviceAddress.IsValid():
 		case f.Steady:
 			a.lost = append(a.lost, had[0])
 		default:
@@ -130,45 +130,45 @@ func (t *findings) addressing() (a addressing) {
 		}
 	}
 	switch {
-	case !t.given.IsValid(), slices.Contains(a.now, t.given):
+	case !ev.serviceAddress.IsValid(), slices.Contains(a.now, ev.serviceAddress):
 	case asked && steady:
-		a.lost = []netip.Addr{t.given}
+		a.lost = []netip.Addr{ev.serviceAddress}
 	default:
-		a.pending = asked || t.primary.asked.Owner == "" // its host has not reported yet
+		a.pending = asked || ev.primary.asked.Owner == "" // its host has not reported yet
 	}
 	return a
 }
 
-func (t *findings) addressRule() []condition.Finding {
-	a := t.addressing()
-	if len(a.lost) > 0 && len(a.now) > 0 && !t.given.IsValid() {
+func (ev *vmEvidence) addressRule() []condition.Finding {
+	a := ev.addressing()
+	if len(a.lost) > 0 && len(a.now) > 0 && !ev.serviceAddress.IsValid() {
 		summary := fmt.Sprintf("the guest answers at %s, but no longer at %s", joinAddresses(a.now), joinAddresses(a.lost))
 		return []condition.Finding{{Kind: condition.AddressChanged, Summary: summary}}
 	}
-	checked := len(t.serviceChecks()) > 0
-	unplugged := slices.IndexFunc(t.cards, func(c site.Card) bool { return c.Down })
+	checked := len(ev.serviceChecks()) > 0
+	unplugged := slices.IndexFunc(ev.cards, func(c site.Card) bool { return c.Down })
 	switch {
-	case t.servesOverLAN().Verdict == client.Yes: // it may ignore the hosts' ARP requests
+	case ev.servesOverLAN().Verdict == client.Yes: // a guest that serves may still ignore the hosts' ARP requests
 	case len(a.lost) > 0:
 		f := condition.Finding{Kind: condition.GuestSilent, Summary: "the guest does not answer at " + joinAddresses(a.lost)}
 		if len(a.now) > 0 {
 			f.Evidence = "it answers at " + joinAddresses(a.now)
 		}
-		return t.unanswered(f)
+		return ev.unanswered(f)
 	case a.pending:
-		return t.unanswered(t.pending("the guest is being asked for its addresses"))
+		return ev.unanswered(ev.pending("the guest is being asked for its addresses"))
 	case len(a.now) > 0:
-	case slices.ContainsFunc(t.cards, isAsked):
-		found := t.unanswered(condition.Finding{Kind: condition.NoAddress, Summary: "the guest has answered at no address, or only at a link-local one"})
-		if t.proof.Unwell {
-			found = append(found, t.unanswered(condition.Finding{Kind: condition.NotRecovered, Summary: "the guest was down, and has not answered since"})...)
+	case slices.ContainsFunc(ev.cards, isAsked):
+		found := ev.unanswered(condition.Finding{Kind: condition.NoAddress, Summary: "the guest has answered at no address, or only at a link-local one"})
+		if ev.proof.Unwell {
+			found = append(found, ev.unanswered(condition.Finding{Kind: condition.NotRecovered, Summary: "the guest was down, and has not answered since"})...)
 		}
 		return found
-	case checked && unplugged >= 0 && !slices.ContainsFunc(t.cards, isConnected): // a command may pass, but serves no client
-		return []condition.Finding{{Kind: condition.GuestSilent, Summary: "the guest has no link", Component: client.Subject(client.KindService, t.vm.Name),
+	case checked && unplugged >= 0 && !slices.ContainsFunc(ev.cards, isConnected): // a command may pass, but serves no client
+		return []condition.Finding{{Kind: condition.GuestSilent, Summary: "the guest has no link", Component: client.Subject(client.KindService, ev.vm.Name),
 			Variant: condition.WithoutLink, Values: map[string]string{"card": strconv.Itoa(unplugged)}}}
 	case checked:
-	case slices.ContainsFunc(t.cards, isConnected):
+	case slices.ContainsFunc(ev.cards, isConnected):
 		return []condition.Finding{{Kind: condition.Unchecked, Summary: "no host can ask the guest, because it is on no bridge and has no check"}}
 	default:
 		return []condition.Finding{{Kind: condition.NoNetwork, Summary: "no host can ask the guest, because it has no network"}}
@@ -193,12 +193,12 @@ func joinAddresses(list []netip.Addr) string {
 	return strings.Join(texts, " and ")
 }
 
-// shownAddress returns the IPv4 address that people are shown. seen is the last one that the guest was seen to use.
-func (t *findings) shownAddress(seen string) string {
-	a := t.addressing()
+// shownAddress returns the IPv4 address that people are shown. seen is the last address that the guest was seen to use.
+func (ev *vmEvidence) shownAddress(seen string) string {
+	a := ev.addressing()
 	last, _ := netip.ParseAddr(seen)
-	preferred := []netip.Addr{t.given}
-	for _, known := range t.proof.Addresses {
+	preferred := []netip.Addr{ev.serviceAddress}
+	for _, known := range ev.proof.Addresses {
 		preferred = append(preferred, known.IP)
 	}
 	for _, ip := range slices.Concat(preferred, []netip.Addr{last}, a.now) {
@@ -206,28 +206,28 @@ func (t *findings) shownAddress(seen string) string {
 			return ip.String()
 		}
 	}
-	givenUp := slices.ContainsFunc(t.segments, func(in registry.Segment) bool {
-		f := t.addressFinding(in)
+	givenUp := slices.ContainsFunc(ev.segments, func(in registry.Segment) bool {
+		f := ev.addressFinding(in)
 		return in.Card == 0 && f.Steady && (f.Result == client.Failed || f.Passes())
 	})
-	if givenUp && t.servesOverLAN().Verdict != client.Yes {
+	if givenUp && ev.servesOverLAN().Verdict != client.Yes {
 		return ""
 	}
 	return seen
 }
 
-// guestProof is the guest's answer while no condition speaks against it. It is as old as the oldest evidence that it rests on.
-func (t *findings) guestProof() client.Answer {
-	proof := yes("it has answered only its own host, "+t.primary.name, t.addressing().checked)
-	if served := t.servesOverLAN(); served.Verdict == client.Yes {
+// guestProof returns the answer for a guest that has no condition. It is as old as the oldest test that it rests on.
+func (ev *vmEvidence) guestProof() client.Answer {
+	proof := yes("it has answered only its own host, "+ev.primary.name, ev.addressing().checked)
+	if served := ev.servesOverLAN(); served.Verdict == client.Yes {
 		proof = served
 	}
-	if r := t.reach(); r.proven {
+	if r := ev.reach(); r.proven {
 		proof.Detail = cmp.Or(r.Detail, proof.Detail)
 		proof.Checked = older(proof.Checked, r.Checked)
 	}
-	for _, c := range t.serviceChecks() {
-		if o := t.passer(c); o != nil {
+	for _, c := range ev.serviceChecks() {
+		if o := ev.passingHost(c); o != nil {
 			proof.Checked = older(proof.Checked, c.find(o).At)
 		}
 	}

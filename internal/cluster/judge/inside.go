@@ -13,12 +13,12 @@ import (
 	"tandem/internal/cluster/condition"
 )
 
-// hindranceRules find what tandem does to a running guest at an operator's request, and what may make its checks fail.
-func (t *findings) hindranceRules(f Facts) (list []condition.Finding) {
+// hindranceRules find what tandem is doing to a running guest at an operator's request, if that may make the guest's checks fail.
+func (ev *vmEvidence) hindranceRules(f Facts) (list []condition.Finding) {
 	if !f.Primary.Alive {
 		return nil
 	}
-	for n, card := range t.cards {
+	for n, card := range ev.cards {
 		if card.Down {
 			list = append(list, condition.Finding{Kind: condition.CardUnplugged, Subject: strconv.Itoa(n), Summary: fmt.Sprintf("the link of card %d is down", n),
 				Values: map[string]string{"card": strconv.Itoa(n)}})

@@ -20,9 +20,9 @@ func TestPutBackHinders(t *testing.T) {
 	s.Proofs = map[string]registry.Proof{}
 	grace := func(kind client.TaskKind) registry.Grace {
 		s.Tasks = []registry.Task{{Task: client.Task{Kind: kind, VM: "vm"}}}
-		y, i := SurveyOf(s, noon), client.VMInfo{VM: s.VMs[0], Primary: &client.CopyInfo{Node: "a"}}
-		y.Describe(&i, FactsOf(s, i.VM, nil))
-		s.Proofs["vm"], _ = y.GraceOf(&i)
+		sv, i := SurveyOf(s, noon), client.VMInfo{VM: s.VMs[0], Primary: &client.CopyInfo{Node: "a"}}
+		sv.Describe(&i, FactsOf(s, i.VM, nil))
+		s.Proofs["vm"], _ = sv.GraceOf(&i)
 		return s.Proofs["vm"].Grace
 	}
 	if during, after := grace(client.TaskPutBack), grace(client.TaskSnapshotCopy); !during.Hindered || after.Hindered || !after.Since.Equal(noon) {

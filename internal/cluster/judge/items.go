@@ -15,7 +15,7 @@ import (
 // OutageItem describes a component that has failed.
 func (p Plans) OutageItem(c client.Component, since time.Time) notify.Item {
 	item := notify.ItemOf(notify.Outage, c.Subject(), c.String(), since)
-	item.Excuse, item.Repeats = p.ofComponent(c), c.Kind == client.KindService // its VM is down
+	item.Excuse, item.Repeats = p.ofComponent(c), c.Kind == client.KindService // DownItem says the same of a service
 	if c.Kind == client.KindAddress {
 		item.Title = "two machines use the " + c.Subject()
 	}
@@ -31,7 +31,7 @@ func (p Plans) PastOutageItem(o registry.Outage) notify.Item {
 
 // DownItem describes a VM that is down, and says whether it could fail over.
 func (p Plans) DownItem(i *client.VMInfo) notify.Item {
-	item := p.vmItem(notify.Down, i, i.Name+" is down", toldAs(notify.Down, i.Conditions.Unmuted()))
+	item := p.vmItem(notify.Down, i, i.Name+" is down", reportedAs(notify.Down, i.Conditions.Unmuted()))
 	switch {
 	case isNotRunning(i):
 	case !i.FT:
@@ -46,9 +46,9 @@ func (p Plans) DownItem(i *client.VMInfo) notify.Item {
 	return item
 }
 
-// WaitingItem describes a VM of which a host without etcd knows only that its own copy waits for a claim.
+// WaitingItem describes a VM on a host without etcd. That host knows only that its own copy waits for a claim.
 func (p Plans) WaitingItem(i *client.VMInfo) notify.Item {
-	item := p.vmItem(notify.Down, i, i.Name+" is down unless another host runs it", toldAs(notify.Down, i.Conditions))
+	item := p.vmItem(notify.Down, i, i.Name+" is down unless another host runs it", reportedAs(notify.Down, i.Conditions))
 	item.Title, item.Excuse = i.Name+" may be down", p.ofDown(i)
 	return item
 }
@@ -81,7 +81,7 @@ func (p Plans) UnprotectedItem(i *client.VMInfo) notify.Item {
 	return item
 }
 
-// unknownItem describes a doubt that lasts.
+// unknownItem describes a lasting doubt.
 func (p Plans) unknownItem(i *client.VMInfo, c client.Condition) notify.Item {
 	m := condition.Of(c.Kind)
 	title := "it is not known whether " + i.Name + " could fail over"

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package judge draws the conclusions from what the hosts have observed. It reads no clock and touches nothing, so
-// all hosts come to the same result, and the simulator in test/truth can compare that with the truth.
+// Package judge draws conclusions from what the hosts have observed. It reads no clock and does no I/O, so all hosts
+// come to the same result, and the simulator in test/truth can compare that result with what a client experiences.
 //
 //	checks, findings ──┐            ┌─► rules ─► conditions (vm.go, cluster.go), which package condition sums up
 //	                   ├─► Survey ──┼─► the hosts that are unfit, for the planner (fitness.go)
 //	stored proofs ─────┘            ├─► the proofs to store (memory.go), and the guests to restart (restart.go)
 //	                                └─► View ─► outages (log.go) and messages (troubles.go)
+//
+// Two of these results lead to automatic actions. fitness.go argues when a VM is moved, and restart.go when a guest is restarted.
 package judge
 
 import (
@@ -39,50 +41,50 @@ const joinGrace = 15 * time.Second
 
 // SurveyOf combines the reports in the records.
 func SurveyOf(s *registry.Snapshot, now time.Time) Survey {
-	y := Survey{nodes: s.Nodes, alive: map[string]bool{}, checks: map[string]map[string]registry.Check{}, now: now,
+	sv := Survey{nodes: s.Nodes, alive: map[string]bool{}, checks: map[string]map[string]registry.Check{}, now: now,
 		reports: map[string]*registry.Report{}, snapshot: s}
 	for host, a := range s.Alive {
-		y.alive[host] = true
+		sv.alive[host] = true
 		if a.Health != nil {
-			y.reports[host] = a.Health
-			y.add(host, a.Health.Checks)
+			sv.reports[host] = a.Health
+			sv.add(host, a.Health.Checks)
 		}
 	}
-	y.conflicts = y.findConflicts()
-	return y
+	sv.conflicts = sv.findConflicts()
+	return sv
 }
 
 // SurveyAlone is the survey of a host that cannot read etcd and has only its own checks.
 func SurveyAlone(self string, nodes []client.Node, own *registry.Report, now time.Time) Survey {
-	y := Survey{nodes: nodes, reports: map[string]*registry.Report{self: own}, checks: map[string]map[string]registry.Check{}, now: now}
-	y.add(self, own.Checks)
-	y.add(self, []registry.Check{{Subject: client.Subject(client.KindMember, self)}})
-	return y
+	sv := Survey{nodes: nodes, reports: map[string]*registry.Report{self: own}, checks: map[string]map[string]registry.Check{}, now: now}
+	sv.add(self, own.Checks)
+	sv.add(self, []registry.Check{{Subject: client.Subject(client.KindMember, self)}})
+	return sv
 }
 
-func (y Survey) add(host string, checks []registry.Check) {
+func (sv Survey) add(host string, checks []registry.Check) {
 	for _, c := range checks {
-		if y.checks[c.Subject] == nil {
-			y.checks[c.Subject] = map[string]registry.Check{}
+		if sv.checks[c.Subject] == nil {
+			sv.checks[c.Subject] = map[string]registry.Check{}
 		}
-		y.checks[c.Subject][host] = c
+		sv.checks[c.Subject][host] = c
 	}
 }
 
-// judge sets a component's state from the checks of a subject: up if all pass, down if all fail.
-func (y Survey) judge(c client.Component, subject string) client.Component {
-	checks := y.checks[subject]
+// withState sets a component's state from the checks of a subject: up if all pass, down if all fail, and otherwise degraded.
+func (sv Survey) withState(c client.Component, subject string) client.Component {
+	checks := sv.checks[subject]
 	var failing []string
 	var failed, recovered time.Time
 	for _, host := range slices.Sorted(maps.Keys(checks)) {
-		switch k := checks[host]; {
-		case k.Trouble != "":
-			failing, c.Detail = append(failing, host), cmp.Or(c.Detail, k.Trouble)
-			if failed.IsZero() || k.Since.Before(failed) {
-				failed = k.Since
+		switch check := checks[host]; {
+		case check.Trouble != "":
+			failing, c.Detail = append(failing, host), cmp.Or(c.Detail, check.Trouble)
+			if failed.IsZero() || check.Since.Before(failed) {
+				failed = check.Since
 			}
-		case k.Since.After(recovered):
-			recovered = k.Since
+		case check.Since.After(recovered):
+			recovered = check.Since
 		}
 	}
 	switch {
@@ -98,66 +100,67 @@ func (y Survey) judge(c client.Component, subject string) client.Component {
 	return c
 }
 
-// trouble is what the first host that fails a check says about it.
-func (y Survey) trouble(subject string) (text string) {
-	for _, host := range slices.Sorted(maps.Keys(y.checks[subject])) {
-		text = cmp.Or(text, y.checks[subject][host].Trouble)
+// trouble returns the error of the first host that fails the check of a subject.
+func (sv Survey) trouble(subject string) (text string) {
+	for _, host := range slices.Sorted(maps.Keys(sv.checks[subject])) {
+		text = cmp.Or(text, sv.checks[subject][host].Trouble)
 	}
 	return text
 }
 
 // Node is the state of a host or witness. A host is up while it renews its lease in etcd. A
 // witness has no lease, so the hosts ask its etcd member.
-func (y Survey) Node(h client.Node) client.Component {
-	c := y.judge(client.Component{Kind: client.KindHost, Name: h.Name}, client.Subject(client.KindMember, h.Name))
+func (sv Survey) Node(h client.Node) client.Component {
+	c := sv.withState(client.Component{Kind: client.KindHost, Name: h.Name}, client.Subject(client.KindMember, h.Name))
 	switch {
 	case h.Witness:
 		c.Kind = client.KindWitness
-	case y.alive == nil: // etcd is unavailable: the check of its member is all that we know
-	case y.alive[h.Name] && c.State == client.Up:
-	case y.alive[h.Name]:
+	case sv.alive == nil: // etcd is unavailable: the check of its member is all that we know
+	case sv.alive[h.Name] && c.State == client.Up:
+	case sv.alive[h.Name]:
 		c.State, c.Since, c.Detail = client.Up, time.Time{}, ""
 	case c.Failed():
-		c.State, c.Detail = client.Down, y.trouble(client.Subject(client.KindMember, h.Name))
+		c.State, c.Detail = client.Down, sv.trouble(client.Subject(client.KindMember, h.Name))
 	default:
 		c.State, c.Since, c.Detail = client.Down, time.Time{}, "its daemon has stopped reporting"
 	}
-	if starting := c.Since.Sub(h.Joined) < CheckTime; c.Failed() && starting && y.now.Sub(h.Joined) < joinGrace {
+	failsSinceJoin := c.Failed() && c.Since.Sub(h.Joined) < CheckTime
+	if failsSinceJoin && sv.now.Sub(h.Joined) < joinGrace {
 		c.State, c.Since, c.Detail = client.Unknown, time.Time{}, ""
 	}
 	return c
 }
 
 // server is the state of a store or switch, as all hosts see it.
-func (y Survey) server(kind, address string) client.Component {
+func (sv Survey) server(kind, address string) client.Component {
 	c := client.Component{Kind: kind, Name: address}
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		c.Machine = host
-		for _, h := range y.nodes {
+		for _, h := range sv.nodes {
 			if h.Address == host {
 				c.Machine = h.Name
 			}
 		}
 	}
-	return y.judge(c, c.Subject())
+	return sv.withState(c, c.Subject())
 }
 
 // Components lists all nodes, then the stores and switches that the VMs use, then links.
-func (y Survey) Components(vms []client.VMInfo) (list []client.Component) {
-	for _, h := range y.nodes {
-		list = append(list, y.Node(h))
+func (sv Survey) Components(vms []client.VMInfo) (list []client.Component) {
+	for _, h := range sv.nodes {
+		list = append(list, sv.Node(h))
 	}
 	servers := map[string]client.Component{}
 	for _, v := range vms {
 		for _, c := range v.Health {
 			if c.Kind == client.KindStore || c.Kind == client.KindSwitch {
-				servers[c.Subject()] = y.server(c.Kind, c.Name)
+				servers[c.Subject()] = sv.server(c.Kind, c.Name)
 			}
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(servers)) {
 		list = append(list, servers[key])
 	}
-	_, links := y.links()
+	_, links := sv.links()
 	return append(list, links...)
 }

@@ -65,10 +65,10 @@ func (h healthCase) view() *View {
 	if h.word == cluster.NeedsBackup {
 		i.Backup = nil
 	}
-	y := SurveyOf(s, noon)
-	y.Describe(&i, Facts{Plan: cluster.Status{Word: h.word}, copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, Primary: registry.Copy{Trouble: h.trouble}})
+	sv := SurveyOf(s, noon)
+	sv.Describe(&i, Facts{Plan: cluster.Status{Word: h.word}, copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, Primary: registry.Copy{Trouble: h.trouble}})
 	v.VMs = []client.VMInfo{i}
-	v.Components = y.Components(v.VMs)
+	v.Components = sv.Components(v.VMs)
 	v.subjects = v.outageSubjects()
 	return v
 }
@@ -186,8 +186,8 @@ func TestHealthOfReplicatedDisks(t *testing.T) {
 		"new without FT": {false, nil, "unknown, b"},
 	} {
 		i := client.VMInfo{VM: client.VM{Power: true, FT: c.ft, Spec: client.Spec{Disks: []client.Disk{"replicated:3f9c0a51d2e7"}}}, DiskCopies: c.copies}
-		y := Survey{nodes: []client.Node{{Name: "a"}, {Name: "b"}}}
-		y.Describe(&i, Facts{StartsOn: "b"})
+		sv := Survey{nodes: []client.Node{{Name: "a"}, {Name: "b"}}}
+		sv.Describe(&i, Facts{StartsOn: "b"})
 		got := i.Health[0].State
 		for _, p := range i.SinglePoints {
 			if got += ", " + p.Machine; p.Temporary {

@@ -12,7 +12,7 @@ import (
 )
 
 // The daemons probe the networks between them (cluster/paths). Each host publishes the results as checks, and a
-// survey tells a broken link from a machine that is down.
+// survey distinguishes a broken link from a machine that is down.
 
 // LinkName names one of the networks between two machines.
 func LinkName(a, b string, network int) string {
@@ -23,7 +23,7 @@ func LinkName(a, b string, network int) string {
 	return name
 }
 
-// LinkSubjects are those of the checks that the hosts can make of each other.
+// LinkSubjects returns the subjects of the checks that the hosts can make of each other.
 func LinkSubjects(nodes []client.Node) (list []string) {
 	eachPair(nodes, func(a, b client.Node) {
 		for network := range min(len(a.Links), len(b.Links)) {
@@ -43,17 +43,17 @@ func eachPair(nodes []client.Node, do func(a, b client.Node)) {
 
 // LinksBetween returns the state of each network between two machines. A machine that is down answers on no
 // network. So a silent link is down only if the other network works, or if both machines report the silence.
-func (y Survey) LinksBetween(a, b client.Node) (list []client.Component) {
+func (sv Survey) LinksBetween(a, b client.Node) (list []client.Component) {
 	for network := range min(len(a.Links), len(b.Links)) {
 		c := client.Component{Kind: client.KindLink, Name: LinkName(a.Name, b.Name, network)}
-		list = append(list, y.judge(c, c.Subject()))
+		list = append(list, sv.withState(c, c.Subject()))
 	}
 	anyUp := slices.ContainsFunc(list, func(c client.Component) bool { return c.State == client.Up })
 	for at := range list {
 		switch c := &list[at]; {
 		case !c.Failed():
-		case anyUp || c.State == client.Down && len(y.checks[c.Subject()]) > 1:
-			c.State, c.Detail = client.Down, y.trouble(c.Subject())
+		case anyUp || c.State == client.Down && len(sv.checks[c.Subject()]) > 1:
+			c.State, c.Detail = client.Down, sv.trouble(c.Subject())
 		default:
 			c.State, c.Since, c.Detail = client.Unknown, time.Time{}, ""
 		}
@@ -61,47 +61,49 @@ func (y Survey) LinksBetween(a, b client.Node) (list []client.Component) {
 	return list
 }
 
-// links lists all links. Those worth showing are the ones that are down, and those of machines with two networks.
-func (y Survey) links() (all, shown []client.Component) {
-	eachPair(y.nodes, func(a, b client.Node) {
-		list := y.LinksBetween(a, b)
-		if all = append(all, list...); len(list) > 1 || slices.ContainsFunc(list, client.Component.Failed) {
+// links lists all links. shown has only the links that are down, and the links of machines with two networks.
+func (sv Survey) links() (all, shown []client.Component) {
+	eachPair(sv.nodes, func(a, b client.Node) {
+		list := sv.LinksBetween(a, b)
+		all = append(all, list...)
+		if len(list) > 1 || slices.ContainsFunc(list, client.Component.Failed) {
 			shown = append(shown, list...)
 		}
 	})
 	return all, shown
 }
 
-// lossRule finds the links that lose packets. One that nobody has measured, as after a daemon's restart, stays as it was.
-func (y Survey) lossRule() (list []condition.Finding) {
-	all, _ := y.links()
+// lossRule finds the links that lose packets. A link that nobody has measured, as after a daemon's restart, keeps its last state.
+func (sv Survey) lossRule() (list []condition.Finding) {
+	all, _ := sv.links()
 	for _, c := range all {
 		measured, lossy := false, false
-		for _, report := range y.reports {
+		for _, report := range sv.reports {
 			loses, knows := report.Lossy[c.Name]
 			measured, lossy = measured || knows, lossy || loses
 		}
-		if lossy || !measured && y.wasNoted(condition.LinkLossy, c.Name) {
+		if lossy || !measured && sv.hadCondition(condition.LinkLossy, c.Name) {
 			list = append(list, condition.Finding{Kind: condition.LinkLossy, Subject: c.Name, Summary: "the link " + c.Name + " loses packets"})
 		}
 	}
 	return list
 }
 
-// brokenLinks lists the links from a VM's primary that are down. One that has a second network beside it is
+// brokenLinks lists the links from a VM's primary that are down. If another network still works, the link is only
 // degraded for the VM. Links to hosts without a copy matter only while the VM lacks a backup.
-func (y Survey) brokenLinks(i *client.VMInfo, paired bool) (broken []client.Component) {
+func (sv Survey) brokenLinks(i *client.VMInfo, paired bool) (broken []client.Component) {
 	if !i.Power || !i.FT || i.Primary == nil {
 		return nil
 	}
-	eachPair(y.nodes, func(a, b client.Node) {
+	eachPair(sv.nodes, func(a, b client.Node) {
 		if b.Name == i.Primary.Node {
 			a, b = b, a
 		}
-		if a.Name != i.Primary.Node || b.Witness || paired && !slices.Contains(HostsOfCopies(i), b.Name) {
+		matters := !b.Witness && (!paired || slices.Contains(HostsOfCopies(i), b.Name))
+		if a.Name != i.Primary.Node || !matters {
 			return
 		}
-		list := y.LinksBetween(a, b)
+		list := sv.LinksBetween(a, b)
 		works := paired || slices.ContainsFunc(list, func(c client.Component) bool { return c.State == client.Up })
 		for _, c := range list {
 			if c.State == client.Down {

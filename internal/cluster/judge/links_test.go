@@ -41,14 +41,14 @@ func TestLinks(t *testing.T) {
 			s.Nodes = append(s.Nodes, client.Node{Name: host, Links: make([]netip.AddrPort, len(says))})
 			s.Alive[host] = registry.Alive{Health: report}
 		}
-		y := SurveyOf(s, time.Now())
+		sv := SurveyOf(s, time.Now())
 		var states []string
-		all, _ := y.links()
+		all, _ := sv.links()
 		for _, link := range all {
 			states = append(states, link.State)
 		}
 		i := client.VMInfo{VM: client.VM{Name: "db", Power: true, FT: true}, Primary: &client.CopyInfo{Node: "a"}, Backup: &client.CopyInfo{Node: "b"}}
-		y.Describe(&i, Facts{Plan: cluster.Status{Word: cluster.IsStarting}})
+		sv.Describe(&i, Facts{Plan: cluster.Status{Word: cluster.IsStarting}})
 		named := strings.Contains(i.Detail, LinkName("a", "b", paths.First)+" is down")
 		if got := strings.Join(states, " "); got != c.states || i.Status != c.status.String() || named != (c.status == cluster.NeedsBackup) {
 			t.Errorf("%s: the links are %q, and the VM is %q (%s); want %q and %q", c.what, got, i.Status, i.Detail, c.states, c.status)

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// steadyTime is how long a doubtful change must last before it is recorded. Hosts notice a
+	// steadyTime is how long a partial failure or recovery must last before it is recorded. Hosts notice a
 	// failure or a recovery a few seconds apart, and disagree meanwhile.
 	steadyTime = 5 * time.Second
 	// keptOutages is how many ended outages the log keeps, to recognize late reports of them.
@@ -30,13 +30,13 @@ const (
 // one, and the first to write the log wins. It touches neither etcd nor the clock.
 type Recorder struct {
 	Node     string
-	doubtful map[string]time.Time // since when each doubtful change has been seen
+	unsteady map[string]time.Time // since when each change has been seen that is not steady yet
 
-	// Of the current call of update.
+	// These are set by each call of Update.
 	log  *registry.OutageLog
 	view *View
 	now  time.Time
-	seen map[string]bool // keys of doubtful
+	seen map[string]bool // the keys of unsteady that this call has seen
 }
 
 // Update brings the log up to date with a view, and reports whether it has to be written.
@@ -57,30 +57,30 @@ func (r *Recorder) Update(log *registry.OutageLog, view *View, now time.Time) bo
 		}
 	}
 	for _, key := range failed {
-		if c := view.subjects[key]; c.State == client.Down || r.steady(key) {
+		if c := view.subjects[key]; c.State == client.Down || r.isSteady(key) {
 			r.open(c)
 		}
 	}
-	maps.DeleteFunc(r.doubtful, func(key string, _ time.Time) bool { return !r.seen[key] })
+	maps.DeleteFunc(r.unsteady, func(key string, _ time.Time) bool { return !r.seen[key] })
 	trimOutages(log)
 	return len(log.Unsent) > 0
 }
 
-// isMachine reports whether a component is a given host or witness. A machine that can say so is not down, even if its lease has just expired.
+// isMachine reports whether a component is a given host or witness. A machine never reports itself as down, even if its lease has just expired.
 func isMachine(c client.Component, name string) bool {
 	return (c.Kind == client.KindHost || c.Kind == client.KindWitness) && c.Name == name
 }
 
-// steady reports whether a change has been seen in every update for steadyTime.
-func (r *Recorder) steady(key string) bool {
-	if r.doubtful == nil {
-		r.doubtful = map[string]time.Time{}
+// isSteady reports whether a change has been seen in every update for steadyTime.
+func (r *Recorder) isSteady(key string) bool {
+	if r.unsteady == nil {
+		r.unsteady = map[string]time.Time{}
 	}
-	if _, known := r.doubtful[key]; !known {
-		r.doubtful[key] = r.now
+	if _, known := r.unsteady[key]; !known {
+		r.unsteady[key] = r.now
 	}
 	r.seen[key] = true
-	return r.now.Sub(r.doubtful[key]) >= steadyTime
+	return r.now.Sub(r.unsteady[key]) >= steadyTime
 }
 
 // open starts an outage at the time of the first failed check.
@@ -129,7 +129,7 @@ func (r *Recorder) followVMs(o *registry.Outage, c client.Component) {
 		switch {
 		case is && !was:
 			r.emit(i.Name, client.EventOutage, o.Subject, r.now, c.String())
-		case was && !is && r.steady(o.Subject+"\n"+i.Name):
+		case was && !is && r.isSteady(o.Subject+"\n"+i.Name):
 			r.emit(i.Name, client.EventRecovered, o.Subject, r.now, fmt.Sprintf("%s is still %s, but no longer affects this VM", c.Title(), c.State))
 			continue
 		}
@@ -182,17 +182,17 @@ func (r *Recorder) CatchUp(log *registry.OutageLog, view *View, gap registry.Spa
 	}
 	r.addLate(client.Component{Kind: client.KindEtcd, Detail: "no host could reach a quorum, so no VM could fail over"}, gap)
 	components := view.subjects
-	for _, x := range seen {
-		key := x.Subject
+	for _, recovery := range seen {
+		key := recovery.Subject
 		if name, ok := strings.CutPrefix(key, client.KindMember+" "); ok {
 			key = client.Subject(client.KindHost, name)
 			if _, isHost := components[key]; !isHost {
 				key = client.Subject(client.KindWitness, name)
 			}
 		}
-		if c, known := components[key]; known && x.Overlaps(registry.Span{From: gap.From, To: gap.To.Add(SettleTime)}) {
-			c.Detail = x.Trouble
-			r.addLate(c, x.Span)
+		if c, known := components[key]; known && recovery.Overlaps(registry.Span{From: gap.From, To: gap.To.Add(SettleTime)}) {
+			c.Detail = recovery.Trouble
+			r.addLate(c, recovery.Span)
 		}
 	}
 }

@@ -14,19 +14,21 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
+// This file updates a VM's registry.Proof, which is what the cluster has learned by testing the VM.
+
 const (
-	// A guest is down if it has not answered within twice the time that its last start took, or within these limits.
+	// A guest gets twice the time of its last boot for its first answer, but no less than leastBootTime and no more than mostBootTime.
 	leastBootTime, mostBootTime = time.Minute, 10 * time.Minute
 	// servedEvery is how often the time at which a host has served is stored while nothing changes.
 	servedEvery = time.Hour
-	// These bound a Proof. The first two are for each segment.
+	// These bound a Proof. The first two limits apply to each segment.
 	keptAddresses, keptNeighbours, keptSegments = 4, 2, 32
 )
 
-// ProofHost returns the host that stores a VM's proof: that of its primary, if its daemon does that.
-func (y Survey) ProofHost(vm string) string {
-	for _, host := range append([]string{y.snapshot.Claims[vm].Node}, slices.Sorted(maps.Keys(y.reports))...) {
-		if r := y.reports[host]; r != nil && r.Proves {
+// ProofHost returns the host that stores a VM's proof. That is the primary's host if its daemon stores proofs, and otherwise the first host that does.
+func (sv Survey) ProofHost(vm string) string {
+	for _, host := range append([]string{sv.snapshot.Claims[vm].Node}, slices.Sorted(maps.Keys(sv.reports))...) {
+		if r := sv.reports[host]; r != nil && r.Proves {
 			return host
 		}
 	}
@@ -34,87 +36,95 @@ func (y Survey) ProofHost(vm string) string {
 }
 
 // Remember returns the proof of a running VM with all that the current evidence adds, and whether it has to be stored.
-func (y Survey) Remember(v client.VM) (registry.Proof, bool) {
-	t := y.findingsOf(v, y.snapshot.Claims[v.Name].Node, y.snapshot.Proof(v))
-	p := t.proof
+func (sv Survey) Remember(v client.VM) (registry.Proof, bool) {
+	ev := sv.evidenceOf(v, sv.snapshot.Claims[v.Name].Node, sv.snapshot.Proof(v))
+	p := ev.proof
 	p.Addresses, p.Neighbours, p.Passed, p.Suspects = slices.Clone(p.Addresses), slices.Clone(p.Neighbours), slices.Clone(p.Passed), slices.Clone(p.Suspects)
 	p.Accepted, p.Served, p.Barred = slices.Clone(p.Accepted), maps.Collect(maps.All(p.Served)), maps.Collect(maps.All(p.Barred))
-	own, r := t.guestRules(), t.reach()
-	t.rememberBoot(&p, own)
-	t.rememberAnswers(&p)
-	t.rememberChecks(&p)
-	t.rememberHosts(&p, r)
+	own, r := ev.guestRules(), ev.reach()
+	ev.rememberBoot(&p, own)
+	ev.rememberAnswers(&p)
+	ev.rememberChecks(&p)
+	ev.rememberBars(&p, r)
+	ev.rememberServer(&p, r)
+	ev.rememberSuspects(&p, r)
 
-	list := condition.List(v.Name, append(own, t.lanRules()...))
-	y.snapshot.Noted.Apply(list, y.now)
+	list := condition.List(v.Name, append(own, ev.lanRules()...))
+	sv.snapshot.Noted.Apply(list, sv.now)
 	muteAccepted(list, p)
-	if a := condition.Answer(condition.Guest, list, yes("", y.now)); a.Verdict != client.NotKnown || a.Doubt.Lasting() {
-		doubtful := a.Doubt.Serious() || a.Doubt == client.DoubtNoAddress && p.Unwell
-		p.Unwell = a.Verdict == client.No || doubtful && !a.Accepted
+	if a := condition.Answer(condition.Guest, list, yes("", sv.now)); a.Verdict != client.NotKnown || a.Doubt.Lasting() {
+		mayBeDown := a.Doubt.Serious() || a.Doubt == client.DoubtNoAddress && p.Unwell
+		p.Unwell = a.Verdict == client.No || mayBeDown && !a.Accepted
 	}
 	if len(own) == 0 && r.proven { // so that the next doubt is reported again
 		p.Accepted = slices.DeleteFunc(p.Accepted, func(d client.Doubt) bool {
 			return d != client.DoubtUnrehearsed && (d != client.DoubtTakeover || len(p.Suspects) == 0)
 		})
 	}
-	return p, !p.Equal(y.snapshot.Proofs[v.Name])
+	return p, !p.Equal(sv.snapshot.Proofs[v.Name])
 }
 
 // rememberChecks notes which of the VM's checks have ever passed.
-func (t *findings) rememberChecks(p *registry.Proof) {
+func (ev *vmEvidence) rememberChecks(p *registry.Proof) {
 	p.Checks = nil
-	for _, c := range t.serviceChecks() {
-		if c.digest != "" && (t.passer(c) != nil || slices.Contains(t.proof.Checks, c.digest)) {
+	for _, c := range ev.serviceChecks() {
+		if c.digest != "" && (ev.passingHost(c) != nil || slices.Contains(ev.proof.Checks, c.digest)) {
 			p.Checks = append(p.Checks, c.digest)
 		}
 	}
 }
 
 // rememberBoot ends the time for a guest's first answer. own are the findings about the guest itself.
-func (t *findings) rememberBoot(p *registry.Proof, own []condition.Finding) {
+func (ev *vmEvidence) rememberBoot(p *registry.Proof, own []condition.Finding) {
 	silent := slices.ContainsFunc(own, func(f condition.Finding) bool { return f.Kind != condition.DuplicateAddress })
 	if p.Starting && p.Booted.IsZero() {
-		p.Booted = t.now.UTC()
+		p.Booted = ev.now.UTC()
 	}
-	switch took := t.now.Sub(p.Booted).Abs(); {
+	took := ev.now.Sub(p.Booted).Abs()
+	slowFirstBoot := p.BootTime == 0 && ev.vm.Spec.Pins != nil && ev.vm.Spec.Pins.SlowBoot // it makes keys and unpacks containers
+	switch {
 	case p.Booted.IsZero():
 	case !silent:
-		if p.Starting, p.Booted = false, (time.Time{}); took < mostBootTime/2 { // or else somebody has had to repair it
+		p.Starting, p.Booted = false, time.Time{}
+		if took < mostBootTime/2 { // a longer time means that somebody had to repair the guest
 			p.BootTime = took
 		}
-	case p.BootTime == 0 && t.vm.Spec.Pins != nil && t.vm.Spec.Pins.SlowBoot && took < mostBootTime: // a server makes keys and unpacks containers
+	case slowFirstBoot && took < mostBootTime:
 	case took >= max(2*p.BootTime, leastBootTime):
 		p.Starting = false
 	}
 }
 
-// rememberAnswers notes who has answered whom.
-func (t *findings) rememberAnswers(p *registry.Proof) {
-	used := t.segments[:min(len(t.segments), keptSegments)]
+// rememberAnswers notes the tests that each host has passed, the guest's addresses, and the neighbours that answer.
+func (ev *vmEvidence) rememberAnswers(p *registry.Proof) {
+	used := ev.segments[:min(len(ev.segments), keptSegments)]
 	p.Neighbours = slices.DeleteFunc(p.Neighbours, func(n registry.Neighbour) bool { return !slices.Contains(used, n.Segment) })
 	p.Passed = slices.DeleteFunc(p.Passed, func(h registry.HostTest) bool { return len(used) > 0 && !slices.Contains(used, h.Segment) })
-	for _, o := range t.hosts {
+	for _, o := range ev.hosts {
 		for f := range o.asked.All {
 			test := registry.HostTest{Host: o.name, Test: f.Test, Segment: f.Segment()}
 			lasting := f.Test.AsksGuest() || f.Test == client.TestNeighbour || f.Test == client.TestGuestMAC
-			if lasting && f.Passes() && (len(used) == 0 || slices.Contains(used, test.Segment)) && !slices.Contains(p.Passed, test) {
+			inUse := len(used) == 0 || slices.Contains(used, test.Segment)
+			worthKeeping := lasting && inUse && f.Passes()
+			if worthKeeping && !slices.Contains(p.Passed, test) {
 				p.Passed = append(p.Passed, test)
 			}
 		}
 	}
 	for _, in := range used {
-		rememberAddresses(p, in, t.primary.find(client.TestAddress, in))
-		if o := t.besides(nil, func(o *observer) bool { return o.find(client.TestNeighbour, in).Passes() }); o != nil {
+		rememberAddresses(p, in, ev.primary.find(client.TestAddress, in))
+		if o := ev.otherHost(nil, func(o *observer) bool { return o.find(client.TestNeighbour, in).Passes() }); o != nil {
 			rememberNeighbour(p, registry.Neighbour{Segment: in, Station: o.find(client.TestNeighbour, in).Station})
 		}
 	}
 }
 
-// rememberAddresses follows the guest's addresses in a segment for as long as it keeps one of them. If it does not, an operator has to accept that.
+// rememberAddresses follows the guest's addresses in a segment for as long as it keeps one of them. If it loses all of them, an operator has to accept the new ones.
 func rememberAddresses(p *registry.Proof, in registry.Segment, f registry.Finding) {
 	had, has := p.AddressesIn(in), slices.DeleteFunc(slices.Clone(f.Answering), func(ip netip.Addr) bool { return !usable(ip) })
 	has = has[:min(len(has), keptAddresses)]
-	if !f.Proven() || slices.Equal(had, has) || len(had) > 0 && !slices.ContainsFunc(had, func(ip netip.Addr) bool { return slices.Contains(has, ip) }) {
+	lostAll := len(had) > 0 && !slices.ContainsFunc(had, func(ip netip.Addr) bool { return slices.Contains(has, ip) })
+	if !f.Proven() || slices.Equal(had, has) || lostAll {
 		return
 	}
 	p.Addresses = slices.DeleteFunc(p.Addresses, func(a registry.GuestAddress) bool { return a.Segment() == in })
@@ -136,52 +146,75 @@ func rememberNeighbour(p *registry.Proof, n registry.Neighbour) {
 	})
 }
 
-// rememberHosts notes where the guest is reached, and where it is not or would not be.
-func (t *findings) rememberHosts(p *registry.Proof, r reach) {
-	here, now := t.primary.name, t.now.UTC()
+// rememberBars bars the primary's host if the guest is cut off there although the host passes its rehearsals, and lifts the bars that are disproved.
+func (ev *vmEvidence) rememberBars(p *registry.Proof, r reach) {
+	here := ev.primary.name
 	bar, barred := p.Barred[here]
-	if barred && r.proven && (bar.Test == client.TestGuestMAC || bar.Test == client.TestAddress ||
-		t.besides(t.primary, func(o *observer) bool { return o.find(bar.Test, bar.Segment).Passes() }) != nil || t.primary.find(bar.Test, bar.Segment).Result == "") {
+	if barred && r.proven && ev.isDisproved(bar) {
 		delete(p.Barred, here)
 	}
-	if !barred && (r.shownBy.Test != "" || r.Verdict != client.No && t.retreat(r) != "") {
-		p.Barred[here] = registry.Bar{HostTest: cmp.Or(r.shownBy, registry.HostTest{Test: client.TestAddress}), Since: now}
+	if !barred && (r.shownBy.Test != "" || r.Verdict != client.No && ev.fallbackHost(r) != "") {
+		p.Barred[here] = registry.Bar{HostTest: cmp.Or(r.shownBy, registry.HostTest{Test: client.TestAddress}), Since: ev.now.UTC()}
 	}
-	maps.DeleteFunc(p.Barred, func(host string, b registry.Bar) bool { // the test fails without the LAN too, so the guest's firewall stops it
-		return host != here && b.Host == here && r.proven && t.primary.find(b.Test, b.Segment).Unsuccessful()
+	maps.DeleteFunc(p.Barred, func(host string, b registry.Bar) bool {
+		// If this host's test also fails without the LAN, the guest's firewall stops it, and the barred host was not at fault.
+		failsLocally := b.Host == here && ev.primary.find(b.Test, b.Segment).Unsuccessful()
+		return host != here && r.proven && failsLocally
 	})
-	serving := r.proven && !t.missesAnswer()
+}
+
+// isDisproved reports whether a guest that is reached on a barred host also passes the test that barred the host, or no longer has that test.
+func (ev *vmEvidence) isDisproved(bar registry.Bar) bool {
+	if bar.Test == client.TestGuestMAC || bar.Test == client.TestAddress {
+		return true
+	}
+	passes := func(o *observer) bool { return o.find(bar.Test, bar.Segment).Passes() }
+	return ev.otherHost(ev.primary, passes) != nil || ev.primary.find(bar.Test, bar.Segment).Result == ""
+}
+
+// rememberServer notes on which host the guest is reached, and when it last was on each host.
+func (ev *vmEvidence) rememberServer(p *registry.Proof, r reach) {
+	here, now := ev.primary.name, ev.now.UTC()
+	serving := r.proven && !ev.missesAnswer()
 	if p.Serving && (!serving || p.Server != here) {
 		p.Served[p.Server] = now
 	}
-	if serving && (!p.Serving || p.Server != here || now.Sub(p.Served[here]).Abs() >= servedEvery) {
+	upToDate := p.Serving && p.Server == here && now.Sub(p.Served[here]).Abs() < servedEvery
+	if serving && !upToDate {
 		p.Server, p.Served[here] = here, now
 	}
 	p.Serving = serving
-	for _, o := range t.hosts {
-		a := r.Answer
-		if o != t.primary {
-			a = yes("", now)
-			for _, in := range t.segments {
-				if b := t.takeoverIn(o, in); condition.Badness(b) > condition.Badness(a) {
-					a = b
+}
+
+// rememberSuspects notes the hosts on which the guest is not reached, or would not be.
+func (ev *vmEvidence) rememberSuspects(p *registry.Proof, r reach) {
+	for _, o := range ev.hosts {
+		worst := r.Answer
+		if o != ev.primary {
+			worst = yes("", ev.now)
+			for _, in := range ev.segments {
+				if a := ev.takeoverIn(o, in); condition.Badness(a) > condition.Badness(worst) {
+					worst = a
 				}
 			}
 		}
-		switch was := slices.Contains(p.Suspects, o.name); {
-		case !was && (a.Verdict == client.No || a.Doubt.Serious()):
+		fails := worst.Verdict == client.No || worst.Doubt.Serious()
+		passes := worst.Verdict == client.Yes && (r.proven || o != ev.primary)
+		switch suspected := slices.Contains(p.Suspects, o.name); {
+		case !suspected && fails:
 			p.Suspects = append(p.Suspects, o.name)
-		case was && a.Verdict == client.Yes && (r.proven || o != t.primary):
+		case suspected && passes:
 			p.Suspects = slices.DeleteFunc(p.Suspects, func(name string) bool { return name == o.name })
 		}
 	}
 }
 
-// missesAnswer reports whether some host that hears the guest's ARP still waits for an answer that the guest gives at home.
-func (t *findings) missesAnswer() bool {
-	return t.besides(t.primary, func(o *observer) bool {
+// missesAnswer reports whether some host that hears the guest's ARP still waits for an answer that the guest gives its own host.
+func (ev *vmEvidence) missesAnswer() bool {
+	return ev.otherHost(ev.primary, func(o *observer) bool {
 		return slices.ContainsFunc(o.asked.Findings, func(f registry.Finding) bool {
-			return f.Test.AsksGuest() && !f.Passes() && !f.Steady && o.find(client.TestAddress, f.Segment()).Passes() && t.primary.find(f.Test, f.Segment()).Passes()
+			awaited := f.Test.AsksGuest() && !f.Passes() && !f.Steady
+			return awaited && o.find(client.TestAddress, f.Segment()).Passes() && ev.primary.find(f.Test, f.Segment()).Passes()
 		})
 	}) != nil
 }

@@ -34,7 +34,7 @@ func MuteOwner(s *registry.Snapshot, current client.Conditions, id string) (vm s
 	return vm, known
 }
 
-// MuteWarning says why a mute that covers no current condition may never cover one. It is empty if nothing suggests that.
+// MuteWarning says why a mute that covers no current condition may never cover one. The result is empty if the mute looks right.
 func MuteWarning(s *registry.Snapshot, m condition.Mute) string {
 	word, rest, _ := strings.Cut(m.Condition, ":")
 	_, subject, hasSubject := strings.Cut(rest, ":")
@@ -47,7 +47,7 @@ func MuteWarning(s *registry.Snapshot, m condition.Mute) string {
 		matches := func(c serviceCheck) bool {
 			return c.warns == (kind == condition.CheckWarning) && (!hasSubject || c.name == subject)
 		}
-		if !slices.ContainsFunc((&findings{vm: v}).allChecks(), matches) {
+		if !slices.ContainsFunc((&vmEvidence{vm: v}).allChecks(), matches) {
 			return fmt.Sprintf("no check of %s can have that condition, so this mutes nothing: tandem mute %[1]s covers the whole VM", m.VM)
 		}
 	case hasSubject:

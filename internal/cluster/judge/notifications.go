@@ -11,23 +11,23 @@ import (
 )
 
 // targetRule finds the targets of notifications that take no messages.
-func (y Survey) targetRule() (list []condition.Finding) {
-	for _, name := range slices.Sorted(maps.Keys(y.snapshot.Failing)) {
+func (sv Survey) targetRule() (list []condition.Finding) {
+	for _, name := range slices.Sorted(maps.Keys(sv.snapshot.Failing)) {
 		list = append(list, condition.Finding{Kind: condition.TargetFailing, Subject: name,
-			Summary: "the notification target " + name + " takes no messages", Evidence: y.snapshot.Failing[name].Text()})
+			Summary: "the notification target " + name + " takes no messages", Evidence: sv.snapshot.Failing[name].Text()})
 	}
 	return list
 }
 
 // WhyNoHeartbeat says why the cluster must not tell the outside that it works, if that is so. The caller has just read the records
-// with a quorum. targets are those of messages: if all of them fail, only the heartbeat's silence can still reach the operator.
-func (y Survey) WhyNoHeartbeat(targets []client.NotifyTarget) string {
+// with a quorum. targets are the targets of messages. If all of them fail, only the heartbeat's silence can still reach the operator.
+func (sv Survey) WhyNoHeartbeat(targets []client.NotifyTarget) string {
 	worksOrIsMuted := func(t client.NotifyTarget) bool {
-		_, fails := y.snapshot.Failing[t.Name]
-		return !fails || y.snapshot.Noted.Silences(condition.TargetFailing, "", t.Name, y.now)
+		_, fails := sv.snapshot.Failing[t.Name]
+		return !fails || sv.snapshot.Noted.Silences(condition.TargetFailing, "", t.Name, sv.now)
 	}
 	switch {
-	case len(y.alive) == 0:
+	case len(sv.alive) == 0:
 		return "no server is up"
 	case len(targets) > 0 && !slices.ContainsFunc(targets, worksOrIsMuted):
 		return "no other target takes messages"
@@ -36,9 +36,9 @@ func (y Survey) WhyNoHeartbeat(targets []client.NotifyTarget) string {
 }
 
 // HeartbeatSenders names the machines that are up, and whose release sends heartbeats.
-func (y Survey) HeartbeatSenders() (names []string) {
-	for _, h := range y.nodes {
-		if h.Release >= client.Release08 && y.Node(h).State == client.Up {
+func (sv Survey) HeartbeatSenders() (names []string) {
+	for _, h := range sv.nodes {
+		if h.Release >= client.Release08 && sv.Node(h).State == client.Up {
 			names = append(names, h.Name)
 		}
 	}

@@ -64,7 +64,7 @@ func failureOf(kind client.ConditionKind, c client.Component) condition.Finding 
 	}
 }
 
-// HostsOfCopies are those on which a copy of the VM runs or is about to.
+// HostsOfCopies lists the hosts on which a copy of the VM runs or is about to run.
 func HostsOfCopies(i *client.VMInfo) (list []string) {
 	for _, c := range i.Copies() {
 		if isRunning(c) && !slices.Contains(list, c.Node) {
@@ -76,16 +76,16 @@ func HostsOfCopies(i *client.VMInfo) (list []string) {
 
 // serverFor is the state of a store or switch for one VM. It is down if the host of either copy
 // cannot reach it; other hosts do not matter.
-func (y Survey) serverFor(i *client.VMInfo, kind, address string) client.Component {
-	c := y.server(kind, address)
-	if c.State == client.Degraded && slices.ContainsFunc(HostsOfCopies(i), func(h string) bool { return y.checks[c.Subject()][h].Trouble != "" }) {
+func (sv Survey) serverFor(i *client.VMInfo, kind, address string) client.Component {
+	c := sv.server(kind, address)
+	if c.State == client.Degraded && slices.ContainsFunc(HostsOfCopies(i), func(h string) bool { return sv.checks[c.Subject()][h].Trouble != "" }) {
 		c.State = client.Down
 	}
 	return c
 }
 
 // storage lists a VM's disks, then their stores.
-func (y Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Component {
+func (sv Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Component {
 	var disks, stores []client.Component
 	for slot, disk := range i.Spec.Disks {
 		if disk.IsEmpty() {
@@ -93,11 +93,11 @@ func (y Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Compon
 		}
 		c := client.Component{Kind: client.KindDisk, Name: i.Name + "/" + strconv.Itoa(slot), State: client.Unknown}
 		if address, export, ok := specs.StoreOf(disk); ok {
-			store := y.serverFor(i, client.KindStore, address)
+			store := sv.serverFor(i, client.KindStore, address)
 			if !slices.Contains(stores, store) {
 				stores = append(stores, store)
 			}
-			c = y.judge(c, client.Subject(client.KindExport, address+"/"+export))
+			c = sv.withState(c, client.Subject(client.KindExport, address+"/"+export))
 			if store.State == client.Down {
 				c.State, c.Since, c.Detail, c.Cause = client.Down, store.Since, "its store is down", store.Subject()
 			}
@@ -115,22 +115,22 @@ func (y Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Compon
 }
 
 // network lists a VM's switch, or the bridge or uplink on the host of each copy.
-func (y Survey) network(i *client.VMInfo, f Facts) (list []client.Component) {
+func (sv Survey) network(i *client.VMInfo, f Facts) (list []client.Component) {
 	for _, address := range specs.ServersOf(i.Spec, site.Card.SwitchServer) {
-		list = append(list, y.serverFor(i, client.KindSwitch, address))
+		list = append(list, sv.serverFor(i, client.KindSwitch, address))
 	}
 	for _, bridge := range specs.ServersOf(i.Spec, site.Card.Bridge) {
-		list = append(list, y.onEachHost(i, f, client.Component{Kind: client.KindBridge, Name: bridge})...)
+		list = append(list, sv.onEachHost(i, f, client.Component{Kind: client.KindBridge, Name: bridge})...)
 	}
 	for _, t := range UplinksOf(i.Spec) {
-		list = append(list, y.onEachHost(i, f, client.Component{Kind: t.Kind, Name: t.Name})...)
+		list = append(list, sv.onEachHost(i, f, client.Component{Kind: t.Kind, Name: t.Name})...)
 	}
 	return list
 }
 
-// onEachHost lists a part that every host has of its own, for the host of each copy. While the VM lacks a
+// onEachHost lists a local component, such as a bridge, once for the host of each copy. While the VM lacks a
 // backup the hosts of its former copies count too, because a broken part keeps a backup from starting.
-func (y Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (list []client.Component) {
+func (sv Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (list []client.Component) {
 	hosts := HostsOfCopies(i)
 	if i.Power && i.FT && len(hosts) < 2 {
 		hosts = slices.AppendSeq(hosts, maps.Keys(f.copies))
@@ -138,8 +138,8 @@ func (y Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (li
 	slices.Sort(hosts)
 	for _, host := range slices.Compact(hosts) {
 		c := client.Component{Kind: part.Kind, Name: strings.TrimSpace(part.Name + " on " + host), Host: host, State: client.Unknown}
-		if k, checked := y.checks[part.Subject()][host]; checked {
-			c.State, c.Since, c.Detail = client.Up, k.Since, k.Trouble
+		if check, checked := sv.checks[part.Subject()][host]; checked {
+			c.State, c.Since, c.Detail = client.Up, check.Since, check.Trouble
 		}
 		if c.Detail != "" {
 			c.State = client.Down
@@ -151,12 +151,13 @@ func (y Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (li
 
 // machines lists the hosts of a VM's copies and the witnesses. While the VM lacks protection, it
 // also lists the lost hosts that had a copy or a vote.
-func (y Survey) machines(i *client.VMInfo, f Facts) (list []client.Component) {
+func (sv Survey) machines(i *client.VMInfo, f Facts) (list []client.Component) {
 	lacking := i.Power && f.Plan.Word != cluster.IsProtected && f.Plan.Word != cluster.Disabled
-	for _, h := range y.nodes {
-		c := y.Node(h)
+	for _, h := range sv.nodes {
+		c := sv.Node(h)
 		votes := i.FT && slices.Contains(f.voters, h.Name)
-		missed := lacking && c.State == client.Down && (f.copies[h.Name].Alive || votes || slices.ContainsFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.Host == h.Name }))
+		hadCopy := f.copies[h.Name].Alive || slices.ContainsFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.Host == h.Name })
+		missed := lacking && c.State == client.Down && (hadCopy || votes)
 		if missed || slices.Contains(HostsOfCopies(i), h.Name) || h.Witness && votes {
 			list = append(list, c)
 		}
@@ -165,8 +166,8 @@ func (y Survey) machines(i *client.VMInfo, f Facts) (list []client.Component) {
 }
 
 // singlePoints finds the machines that a VM cannot do without.
-func (y Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePoint) {
-	if p, ok := y.onlyCopy(i, f.StartsOn); ok {
+func (sv Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePoint) {
+	if p, ok := sv.onlyCopy(i, f.StartsOn); ok {
 		list = append(list, p)
 	}
 	add := func(machine, role string) {
@@ -186,7 +187,8 @@ func (y Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePoi
 			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
 		}
 	}
-	if i.FT && len(y.nodes) < registry.ArbiterVoters && (y.snapshot == nil || !y.snapshot.IsPair()) { // a third node gets its vote in a moment
+	hasTieBreaker := sv.snapshot != nil && sv.snapshot.IsPair()
+	if i.FT && len(sv.nodes) < registry.ArbiterVoters && !hasTieBreaker { // a third node gets its vote in a moment
 		for _, voter := range f.voters {
 			add(voter, "a vote that etcd needs for its quorum")
 		}

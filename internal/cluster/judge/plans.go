@@ -16,19 +16,19 @@ import (
 // startTime is how long a VM may take to get its first copy after it was told to start.
 const startTime = time.Minute
 
-// Plans are the things that operators are doing on purpose. They excuse the troubles that follow from them, and no others.
+// Plans are what operators are doing on purpose. A plan excuses the troubles that follow from it, so that no notification reports them.
 type Plans struct {
-	Self     string   // the machine that would tell
+	Self     string   // the machine that would send the notification
 	Stopping []string // the VMs that have just been asked to shut down or reset, or whose guests have just rebooted
 
-	Changing []string // the VMs that have just been asked for something that takes a new backup
+	Changing []string // the VMs that have just been asked for a change that needs a new backup
 	view     *View
 	shutdown *registry.Shutdown
 	machines map[string]notify.Excuse // by the subjects of machines and of their links
 	now      time.Time
 }
 
-// Plans finds the planned reboots and evacuations. shutdown is that of the whole cluster, if there is one. The view may be nil.
+// Plans finds the planned reboots and evacuations. shutdown is the shutdown of the whole cluster, or nil. The view may be nil.
 func (v *View) Plans(shutdown *registry.Shutdown, now time.Time) Plans {
 	if v == nil {
 		v = &View{}
@@ -90,12 +90,14 @@ func (p Plans) OfQuorum(components []client.Component) notify.Excuse {
 	return slices.Min(excuses)
 }
 
+// ofDown excuses a VM that is down because it is being filled, started, stopped or rebooted.
 func (p Plans) ofDown(i *client.VMInfo) notify.Excuse {
 	filling := i.Filling != nil && i.Filling.Over == ""
-	starting := isNotRunning(i) && i.Failures == 0 && p.now.Sub(time.Unix(i.Told, 0)).Abs() < startTime &&
-		!slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.State == client.Down })
+	justStarted := i.Failures == 0 && p.now.Sub(time.Unix(i.Told, 0)).Abs() < startTime
+	lacksComponent := slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.State == client.Down })
+	starting := isNotRunning(i) && justStarted && !lacksComponent
 	switch {
-	case filling || starting || slices.Contains(p.Stopping, i.Name) || p.waitsForReboot(i):
+	case filling, starting, slices.Contains(p.Stopping, i.Name), p.waitsForReboot(i):
 		return notify.Announced
 	case p.shutdown != nil && slices.ContainsFunc(p.shutdown.VMs, func(e registry.ShutDownVM) bool { return e.Name == i.Name && e.Asked == i.Asked }):
 		return notify.Expected
@@ -128,12 +130,16 @@ func MayBePlanned(i *client.VMInfo) bool {
 // ofUnprotected excuses a VM that lacks only a backup or a vote, and has no fault that could be the reason.
 func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
 	faulty := func(c client.Component) bool {
-		return c.State == client.Down && c.Cause == "" && p.ofComponent(c) < notify.Expected && (c.Kind != client.KindService || p.ofDown(i) == notify.NoExcuse)
+		if c.State != client.Down || c.Cause != "" {
+			return false
+		}
+		excused := p.ofComponent(c) >= notify.Expected || c.Kind == client.KindService && p.ofDown(i) != notify.NoExcuse
+		return !excused
 	}
 	rebooting := slices.Contains(p.Stopping, i.Name)
 	others := i.Conditions.Where(func(c client.Condition) bool { return condition.Withholds(c) && (!rebooting || !comesWithReboot(c)) })
-	doubt := func(c client.Condition) bool { return condition.Of(c.Kind).Doubt.Lasting() }
-	if slices.ContainsFunc(i.Health, faulty) || slices.ContainsFunc(others, doubt) {
+	isLastingDoubt := func(c client.Condition) bool { return condition.Of(c.Kind).Doubt.Lasting() }
+	if slices.ContainsFunc(i.Health, faulty) || slices.ContainsFunc(others, isLastingDoubt) {
 		return notify.NoExcuse
 	}
 	excuse := notify.NoExcuse
@@ -145,11 +151,13 @@ func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
 			excuse = notify.Expected
 		}
 	}
-	spare := slices.ContainsFunc(p.view.Nodes, func(h client.Node) bool {
+	hasOtherServer := slices.ContainsFunc(p.view.Nodes, func(h client.Node) bool {
 		return !h.Witness && p.ofMachine(h) < notify.Expected && (i.Primary == nil || i.Primary.Node != h.Name)
 	})
+	lacksVote := condition.StatusOf(i.Conditions) == condition.StatusNoArbiter
 	for _, h := range p.view.Nodes {
-		if e := p.ofMachine(h); e >= notify.Expected && (condition.StatusOf(i.Conditions) == condition.StatusNoArbiter || !h.Witness && (!spare || h.Excused(p.now))) {
+		explainsMissingBackup := !h.Witness && (!hasOtherServer || h.Excused(p.now))
+		if e := p.ofMachine(h); e >= notify.Expected && (lacksVote || explainsMissingBackup) {
 			excuse = max(excuse, e)
 		}
 	}

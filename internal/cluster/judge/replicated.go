@@ -20,7 +20,7 @@ func usableCopies(i *client.VMInfo) (hosts []string) {
 	return hosts
 }
 
-// replicatedDisk sets the state of a replicated disk from those of its copies.
+// replicatedDisk sets the state of a replicated disk from the states of its copies.
 func replicatedDisk(c client.Component, i *client.VMInfo) client.Component {
 	usable := usableCopies(i)
 	lost := slices.IndexFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.State == client.DiskCurrent && c.HostDown })
@@ -37,10 +37,10 @@ func replicatedDisk(c client.Component, i *client.VMInfo) client.Component {
 
 // onlyCopy returns the single point of failure of a VM whose replicated disks are, or will be,
 // current on one host only. It is temporary if the VM has FT and there is a host for a second copy.
-func (y Survey) onlyCopy(i *client.VMInfo, startsOn string) (p client.SinglePoint, ok bool) {
+func (sv Survey) onlyCopy(i *client.VMInfo, startsOn string) (p client.SinglePoint, ok bool) {
 	hosts := 0
-	for _, h := range y.nodes {
-		if !h.Witness && y.Node(h).State != client.Down {
+	for _, h := range sv.nodes {
+		if !h.Witness && sv.Node(h).State != client.Down {
 			hosts++
 		}
 	}

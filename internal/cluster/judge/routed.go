@@ -29,18 +29,18 @@ func UplinksOf(s client.Spec) (list []Target) {
 	return list
 }
 
-func (t *findings) isRouted(in registry.Segment) bool {
-	if in.Card < 0 || in.Card >= len(t.cards) {
+func (ev *vmEvidence) isRouted(in registry.Segment) bool {
+	if in.Card < 0 || in.Card >= len(ev.cards) {
 		return false
 	}
-	_, routed := t.cards[in.Card].Route()
+	_, routed := ev.cards[in.Card].Route()
 	return routed
 }
 
 // uplinkTrouble returns why a server can't connect the routed card.
-func (t *findings) uplinkTrouble(host string) string {
-	for _, target := range UplinksOf(t.vm.Spec) {
-		if trouble := t.checks[client.Subject(target.Kind, target.Name)][host].Trouble; trouble != "" {
+func (ev *vmEvidence) uplinkTrouble(host string) string {
+	for _, target := range UplinksOf(ev.vm.Spec) {
+		if trouble := ev.checks[client.Subject(target.Kind, target.Name)][host].Trouble; trouble != "" {
 			return trouble
 		}
 	}
@@ -48,40 +48,42 @@ func (t *findings) uplinkTrouble(host string) string {
 }
 
 // routedAttachment says whether a machine reaches the network of the routed card.
-func (t *findings) routedAttachment(o *observer, in registry.Segment) client.Answer {
-	if trouble := t.uplinkTrouble(o.name); trouble != "" {
+func (ev *vmEvidence) routedAttachment(o *observer, in registry.Segment) client.Answer {
+	if trouble := ev.uplinkTrouble(o.name); trouble != "" {
 		return no(trouble)
 	}
-	if o.find(client.TestNeighbour, in).Result != "" && t.outdone(o, in) {
+	if o.find(client.TestNeighbour, in).Result != "" && ev.isWorseAttached(o, in) {
 		return no("no machine answers through its uplink, although one answers another server: check its cable and its switch port")
 	}
 	unchecked := func(target Target) bool {
-		_, checked := t.checks[client.Subject(target.Kind, target.Name)][o.name]
+		_, checked := ev.checks[client.Subject(target.Kind, target.Name)][o.name]
 		return !checked
 	}
-	if slices.ContainsFunc(UplinksOf(t.vm.Spec), unchecked) {
+	if slices.ContainsFunc(UplinksOf(ev.vm.Spec), unchecked) {
 		return unknown(client.DoubtPending, "it has not checked its uplink yet")
 	}
-	return yes("", t.now)
+	return yes("", ev.now)
 }
 
-// routedCutOff finds a guest that answers its own host and nobody else. One machine that misses it may be at fault itself, so it takes two.
-func (t *findings) routedCutOff(in registry.Segment) (reach, bool) {
-	p := t.primary
-	_, seen := t.sighting(in)
-	if seen || !p.find(client.TestAddress, in).Proven() || len(t.rivals()) > 0 || p.find(client.TestUnique, in).Result == client.Pending {
+// routedCutOff finds a guest that answers its own host and nobody else. A single machine that gets no answer may be at fault itself, so two must agree.
+func (ev *vmEvidence) routedCutOff(in registry.Segment) (reach, bool) {
+	p := ev.primary
+	_, seen := ev.proofOfReach(in)
+	mayBeDuplicate := len(ev.duplicates()) > 0 || p.find(client.TestUnique, in).Result == client.Pending
+	if seen || !p.find(client.TestAddress, in).Proven() || mayBeDuplicate {
 		return reach{}, false
 	}
 	var missing []string
 	shownBy := registry.HostTest{Test: client.TestAddress, Segment: in}
-	for _, o := range t.hosts {
-		if f := o.find(client.TestAddress, in); o != p && f.Unsuccessful() && t.routedAttachment(o, in).Verdict == client.Yes {
-			if missing = append(missing, "host "+o.name); f.Result == client.Failed {
+	for _, o := range ev.hosts {
+		if f := o.find(client.TestAddress, in); o != p && f.Unsuccessful() && ev.routedAttachment(o, in).Verdict == client.Yes {
+			missing = append(missing, "host "+o.name)
+			if f.Result == client.Failed {
 				shownBy.Host = o.name
 			}
 		}
 	}
-	if f := p.find(client.TestWitness, in); f.Unsuccessful() && slices.ContainsFunc(t.proof.Passed, func(h registry.HostTest) bool { return h.Test == f.Test }) {
+	if f := p.find(client.TestWitness, in); f.Unsuccessful() && slices.ContainsFunc(ev.proof.Passed, func(h registry.HostTest) bool { return h.Test == f.Test }) {
 		missing = append(missing, "the witness")
 	}
 	if len(missing) < 2 || shownBy.Host == "" {
@@ -91,28 +93,30 @@ func (t *findings) routedCutOff(in registry.Segment) (reach, bool) {
 }
 
 // routedTakeover says whether the guest would be reached at its routed card if it ran on a host.
-func (t *findings) routedTakeover(o *observer, in registry.Segment) client.Answer {
-	attached, asked := t.routedAttachment(o, in), o.find(client.TestAddress, in)
-	_, seen := t.sighting(in)
+func (ev *vmEvidence) routedTakeover(o *observer, in registry.Segment) client.Answer {
+	attached, asked := ev.routedAttachment(o, in), o.find(client.TestAddress, in)
+	_, seen := ev.proofOfReach(in)
 	port := o.port()
-	switch hears := asked.Passes() || port.Passes() && port.Segment() == in; {
+	hears := asked.Passes() || port.Passes() && port.Segment() == in
+	othersHear := seen && ev.primary.find(client.TestAddress, in).Proven()
+	switch {
 	case attached.Doubt == client.DoubtPending:
 		attached.Doubt = client.DoubtStarting
 	case attached.Verdict != client.Yes:
-	case seen && !hears && asked.Unsuccessful() && t.primary.find(client.TestAddress, in).Proven():
+	case othersHear && !hears && asked.Unsuccessful():
 		return unknown(client.DoubtTakeover, "it does not hear the guest, although others do")
-	case asked.Routed && !t.hasAgents():
+	case asked.Routed && !ev.hasAgents():
 		return unknown(client.DoubtUnrehearsed, "the guest's address is in none of its subnets and has no agent, and tandem can't see what a router would do")
-	case t.primary.find(client.TestBroadcasts, in).Unsuccessful() && !t.hasAgents():
+	case ev.primary.find(client.TestBroadcasts, in).Unsuccessful() && !ev.hasAgents():
 		return unknown(client.DoubtUnrehearsed, "the network passes no ARP requests between the servers, so the guest's address may need an agent, as in a cloud")
 	}
 	return attached
 }
 
 // withRoutedVariant replaces the advice about a DHCP server if the guest's only card is routed, because tandem is that server.
-func (t *findings) withRoutedVariant(list []condition.Finding) []condition.Finding {
-	cfg, routed := vmspec.Route(t.vm.Spec)
-	if !routed || len(t.cards) != 1 {
+func (ev *vmEvidence) withRoutedVariant(list []condition.Finding) []condition.Finding {
+	cfg, routed := vmspec.Route(ev.vm.Spec)
+	if !routed || len(ev.cards) != 1 {
 		return list
 	}
 	for i, f := range list {
@@ -124,10 +128,10 @@ func (t *findings) withRoutedVariant(list []condition.Finding) []condition.Findi
 }
 
 // unusedRule finds the address of a routed card that the guest has not taken, while it answers at the other.
-func (t *findings) unusedRule() (list []condition.Finding) {
-	for card, c := range t.cards {
+func (ev *vmEvidence) unusedRule() (list []condition.Finding) {
+	for card, c := range ev.cards {
 		cfg, _ := c.Route()
-		f := t.primary.find(client.TestAddress, registry.Segment{Card: card})
+		f := ev.primary.find(client.TestAddress, registry.Segment{Card: card})
 		for _, ip := range cfg.Addresses {
 			if f.Proven() && !slices.Contains(f.Answering, ip) {
 				list = append(list, condition.Finding{Kind: condition.AddressUnused, Subject: ip.String(), Summary: "the guest does not answer at " + ip.String()})
@@ -138,7 +142,7 @@ func (t *findings) unusedRule() (list []condition.Finding) {
 }
 
 // hasAgents reports whether an agent moves each of the routed card's addresses.
-func (t *findings) hasAgents() bool {
-	cfg, _ := vmspec.Route(t.vm.Spec)
-	return t.snapshot != nil && !slices.ContainsFunc(cfg.Addresses, func(ip netip.Addr) bool { return t.snapshot.AgentOf(t.vm, ip).ID == "" })
+func (ev *vmEvidence) hasAgents() bool {
+	cfg, _ := vmspec.Route(ev.vm.Spec)
+	return ev.snapshot != nil && !slices.ContainsFunc(cfg.Addresses, func(ip netip.Addr) bool { return ev.snapshot.AgentOf(ev.vm, ip).ID == "" })
 }

@@ -17,7 +17,7 @@ func TestSlowFirstBoot(t *testing.T) {
 		slow, starting bool
 		last, took     time.Duration
 	}{{true, true, 0, 9 * time.Minute}, {true, false, 0, 10 * time.Minute}, {true, false, time.Minute, 3 * time.Minute}, {false, false, 0, time.Minute}} {
-		var f findings
+		var f vmEvidence
 		f.now, f.vm.Spec.Pins = time.Unix(1e9, 0), &client.Pins{SlowBoot: c.slow}
 		p := registry.Proof{Starting: true, Booted: f.now.Add(-c.took), BootTime: c.last}
 		if f.rememberBoot(&p, []condition.Finding{{Kind: condition.GuestStarting}}); p.Starting != c.starting {

@@ -22,8 +22,8 @@ const (
 // Target is a store, switch, bridge, uplink or drive to check.
 type Target struct {
 	Kind, Name string
-	Address    string   // as a VM has it, with the parameters for TLS
-	Exports    []string // of a store, that VMs use
+	Address    string   // as in the VM's settings, with the parameters for TLS
+	Exports    []string // the exports of a store that VMs use
 }
 
 // TargetsOf lists what the VMs use, by subject.
@@ -58,7 +58,7 @@ func TargetsOf(vms []client.VM) map[string]Target {
 	return all
 }
 
-// Subjects are those of the checks that a target produces.
+// Subjects returns the subjects of the checks that a target produces.
 func (t Target) Subjects() []string {
 	list := []string{client.Subject(t.Kind, t.Name)}
 	for _, export := range t.Exports {

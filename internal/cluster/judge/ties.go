@@ -18,21 +18,21 @@ import (
 )
 
 // tieRules find what follows from a primary's tie-breaker.
-func (y Survey) tieRules(i *client.VMInfo, f Facts) []condition.Finding {
-	if y.snapshot == nil || !y.snapshot.Claims[i.Name].Reserved {
+func (sv Survey) tieRules(i *client.VMInfo, f Facts) []condition.Finding {
+	if sv.snapshot == nil || !sv.snapshot.Claims[i.Name].Reserved {
 		return nil
 	}
-	switch holder := y.snapshot.Claims[i.Name].Node; {
-	case !y.alive[holder] && !isFollowed(f):
+	switch holder := sv.snapshot.Claims[i.Name].Node; {
+	case !sv.alive[holder] && !backupHearsPrimary(f):
 		return []condition.Finding{{Kind: condition.WaitsForProof, Host: holder, Summary: "the VM waits for " + holder + ", which holds the tie-breaker and may have continued alone"}}
-	case y.snapshot.IsPair() && f.Plan.Word == cluster.IsProtected:
+	case sv.snapshot.IsPair() && f.Plan.Word == cluster.IsProtected:
 		return []condition.Finding{{Kind: condition.NoWitness, Summary: "there is no witness, so the backup takes over only once " + holder + " is known to be off"}}
 	}
 	return nil
 }
 
-// isFollowed reports whether a backup still hears its primary.
-func isFollowed(f Facts) bool {
+// backupHearsPrimary reports whether a backup still hears its primary.
+func backupHearsPrimary(f Facts) bool {
 	for _, c := range f.copies {
 		if c.Alive && c.State == control.Replaying {
 			return true
@@ -42,8 +42,9 @@ func isFollowed(f Facts) bool {
 }
 
 // survives says which failures of a server a running VM would survive now.
-func (y Survey) survives(i *client.VMInfo, f Facts) string {
-	if !i.FT || i.Primary == nil || i.Primary.State != cluster.Running.String() || y.snapshot == nil || !y.alive[i.Primary.Node] {
+func (sv Survey) survives(i *client.VMInfo, f Facts) string {
+	runs := i.Primary != nil && i.Primary.State == cluster.Running.String() && sv.alive[i.Primary.Node]
+	if !i.FT || !runs || sv.snapshot == nil {
 		return ""
 	}
 	primary := i.Primary.Node
@@ -52,8 +53,9 @@ func (y Survey) survives(i *client.VMInfo, f Facts) string {
 	})
 	_, routed := vmspec.Route(i.Spec)
 	faults := i.Conditions.Where(func(c client.Condition) bool {
-		mayStay := routed && c.Kind == condition.Unrehearsed && !condition.Accepted(c) // the address may, after a failover
-		return mayStay || condition.Withholds(c) && condition.Of(c.Kind).Affects&condition.Failover != 0 && c.Kind != condition.NoArbiter
+		addressMayNotFollow := routed && c.Kind == condition.Unrehearsed && !condition.Accepted(c)
+		hindersFailover := condition.Withholds(c) && condition.Of(c.Kind).Affects&condition.Failover != 0
+		return addressMayNotFollow || hindersFailover && c.Kind != condition.NoArbiter
 	})
 	switch {
 	case f.Plan.Backups == 0 || i.Backup == nil:
@@ -62,13 +64,13 @@ func (y Survey) survives(i *client.VMInfo, f Facts) string {
 		return "perhaps not the loss of the server that forwards " + forwarded[0].Subject + " to " + primary
 	case len(faults) > 0:
 		return "perhaps not the loss of " + primary + ": " + faults[0].Summary
-	case y.snapshot.Claims[i.Name].Reserved:
+	case sv.snapshot.Claims[i.Name].Reserved:
 		text := "the loss of " + i.Backup.Node + " by itself, and that of " + primary
-		if y.canBeFenced(primary) {
+		if sv.canBeFenced(primary) {
 			text += " by itself if its fence device still has power, or else"
 		}
 		text += " after tandem cluster dead"
-		if pause := y.snapshot.Alive[i.Backup.Node].Fence.Pause; pause > 0 {
+		if pause := sv.snapshot.Alive[i.Backup.Node].Fence.Pause; pause > 0 {
 			text += fmt.Sprintf("; because of the fence device, clients may wait for up to about %.0f s", math.Ceil(pause.Seconds()))
 		}
 		return text
@@ -81,27 +83,28 @@ func (y Survey) survives(i *client.VMInfo, f Facts) string {
 }
 
 // fenceProof says how a backup would take over from a primary that holds the tie-breaker. It is empty if that needs an operator.
-func (y Survey) fenceProof(vm string) string {
-	if y.snapshot == nil {
+func (sv Survey) fenceProof(vm string) string {
+	if sv.snapshot == nil {
 		return ""
 	}
-	if cl := y.snapshot.Claims[vm]; cl.Reserved && y.canBeFenced(cl.Node) {
+	if cl := sv.snapshot.Claims[vm]; cl.Reserved && sv.canBeFenced(cl.Node) {
 		return "takes over once the fence device confirms that " + cl.Node + " is off"
 	}
 	return ""
 }
 
-// canBeFenced reports whether the other server would switch a server off if that were lost now.
-func (y Survey) canBeFenced(host string) bool {
-	trouble, _ := y.snapshot.FenceTrouble(host)
-	return trouble == "" && !y.hasLoneVM(host)
+// canBeFenced reports whether the other server would switch a server off if it lost contact with it now.
+func (sv Survey) canBeFenced(host string) bool {
+	trouble, _ := sv.snapshot.FenceTrouble(host)
+	return trouble == "" && !sv.hasVMWithoutTieBreaker(host)
 }
 
-// hasLoneVM reports whether a server runs a VM with fault tolerance that has no tie-breaker. It is then not switched off.
-func (y Survey) hasLoneVM(host string) bool {
-	s := y.snapshot
+// hasVMWithoutTieBreaker reports whether a server runs a VM with fault tolerance that has no tie-breaker. Such a server is never switched off.
+func (sv Survey) hasVMWithoutTieBreaker(host string) bool {
+	s := sv.snapshot
 	return slices.ContainsFunc(s.VMs, func(v client.VM) bool {
-		return v.FT && s.Copies[v.Name][host].Alive && s.Claims[v.Name].Node == host && !s.Claims[v.Name].Reserved
+		primaryHere := s.Copies[v.Name][host].Alive && s.Claims[v.Name].Node == host
+		return v.FT && primaryHere && !s.Claims[v.Name].Reserved
 	})
 }
 
@@ -125,21 +128,21 @@ func OrderItems(by string, o registry.FenceOrder, now time.Time) (items []notify
 	return items
 }
 
-func (y Survey) orderRules() (list []condition.Finding) {
-	for _, h := range y.nodes {
-		if r := y.reports[h.Name]; r != nil && (!r.Order.Off || !y.alive[r.Order.Host]) {
+func (sv Survey) orderRules() (list []condition.Finding) {
+	for _, h := range sv.nodes {
+		if r := sv.reports[h.Name]; r != nil && (!r.Order.Off || !sv.alive[r.Order.Host]) {
 			list = append(list, OrderRule(h.Name, r.Order)...)
 		}
 	}
 	return list
 }
 
-// fenceRule finds the fence devices that would not be used. One that nobody has asked lately stays as it was.
-func (y Survey) fenceRule() (list []condition.Finding) {
-	for _, h := range y.nodes {
-		_, exists := y.snapshot.FenceDevices[h.Name]
-		trouble, pending := y.snapshot.FenceTrouble(h.Name)
-		if exists && trouble != "" && (!pending || y.wasNoted(condition.FenceFailing, h.Name)) {
+// fenceRule finds the fence devices that would not be used. A device that nobody has asked lately keeps its last state.
+func (sv Survey) fenceRule() (list []condition.Finding) {
+	for _, h := range sv.nodes {
+		_, exists := sv.snapshot.FenceDevices[h.Name]
+		trouble, pending := sv.snapshot.FenceTrouble(h.Name)
+		if exists && trouble != "" && (!pending || sv.hadCondition(condition.FenceFailing, h.Name)) {
 			list = append(list, condition.Finding{Kind: condition.FenceFailing, Subject: h.Name, Summary: "the fence device of " + h.Name + " is not ready", Evidence: trouble})
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// Troubles turns the conditions into the items of messages, and keeps the ledger's list of guarded VMs. A VM that has had no
-// backup since it was started has lost no protection.
+// Troubles turns the conditions into the items of messages, and updates the ledger's list of guarded VMs. A VM is guarded once
+// it has had a backup since its start. Before that, it has no protection to lose.
 func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (list []notify.Item) {
 	for _, o := range outages {
 		if o.To.IsZero() {
@@ -40,8 +40,9 @@ func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (l
 	l.Guarded, l.Older = guarded, v.oldest < client.Release07
 	list = append(list, v.otherItems(v.Conditions, p.now)...)
 	for _, item := range l.Open {
-		if item.Withdrawn = v.whyUnwatched(l, item); item.Withdrawn != "" {
-			item.Repeats = item.Repeats || v.vm(item.Subject).Conditions.Unmuted().Has(condition.PoweredOff) // that is news, and no relief
+		item.Withdrawn = v.whyUnwatched(l, item)
+		if item.Withdrawn != "" {
+			item.Repeats = item.Repeats || v.vm(item.Subject).Conditions.Unmuted().Has(condition.PoweredOff) // the item for PoweredOff reports this, and it is no good news
 			list = append(list, item)
 		}
 	}
@@ -65,12 +66,12 @@ func (v *View) All() client.Conditions {
 	return all
 }
 
-// toldAs returns the conditions that a kind of message tells of.
-func toldAs(kind notify.Kind, list client.Conditions) client.Conditions {
+// reportedAs returns the conditions that a kind of message reports.
+func reportedAs(kind notify.Kind, list client.Conditions) client.Conditions {
 	return list.Where(func(c client.Condition) bool { return condition.Of(c.Kind).Message == kind })
 }
 
-// allMuted reports whether there are conditions, and none of them is to be told.
+// allMuted reports whether there are conditions, and all of them are muted.
 func allMuted(list client.Conditions) bool { return len(list) > 0 && len(list.Unmuted()) == 0 }
 
 // aboutComponent returns the conditions that a component's outage consists of.
@@ -88,7 +89,7 @@ func (v *View) outageItems(l *notify.Ledger, o registry.Outage, p Plans) []notif
 	case !known, allMuted(about):
 		return nil
 	case c.Failed() && !isMachine(c, p.Self):
-	case was: // only a fresh proof ends it
+	case was: // only a test that passes ends an outage that was reported
 		return notify.Unconfirmed(told)
 	default:
 		return nil
@@ -106,14 +107,15 @@ func hasBeenPaired(i *client.VMInfo, l *notify.Ledger) bool {
 	return inLockstep && !IsStarting(i) && !i.Conditions.Has(condition.NoArbiter)
 }
 
-// vmItems tells that a VM which should run is down, lacks protection, or is in doubt. What was told ends only with a fresh proof.
+// vmItems reports that a VM which should run is down, lacks protection, or has a doubt. A reported trouble ends only when a test passes again.
 func (p Plans) vmItems(i *client.VMInfo, l *notify.Ledger, guarded bool) (list []notify.Item) {
 	guest := i.GuestAnswers
 	told, wasDown := l.Told(notify.Down, i.Name)
+	unproven := guest.Verdict == client.NotKnown && guest.Doubt != client.DoubtUnasked && !guest.Accepted
 	switch {
 	case IsDown(i):
 		list = append(list, p.DownItem(i))
-	case wasDown && guest.Verdict == client.NotKnown && guest.Doubt != client.DoubtUnasked && !guest.Accepted:
+	case wasDown && unproven:
 		told.Text, told.GuestAnswers = i.Name+" has been down, and may still be: "+guest.Detail, string(guest.Verdict)
 		list = append(list, told)
 	}
@@ -129,14 +131,15 @@ func (p Plans) vmItems(i *client.VMInfo, l *notify.Ledger, guarded bool) (list [
 	case !guarded:
 	case len(i.Conditions.Unmuted().Where(condition.Withholds)) > 0:
 		item := p.UnprotectedItem(i)
-		if list = append(list, item); !item.Repeats {
+		list = append(list, item)
+		if !item.Repeats {
 			covered = item.About
 		}
 	case wasUnprotected && told.GuestAnswers != string(client.Yes) && awaitsAnswer:
 		list = append(list, told)
 	}
 
-	for _, c := range toldAs(notify.Unknown, i.Conditions.Unmuted()) {
+	for _, c := range reportedAs(notify.Unknown, i.Conditions.Unmuted()) {
 		if !slices.Contains(covered, c) && p.ofDown(i) == notify.NoExcuse {
 			list = append(list, p.unknownItem(i, c))
 		}
@@ -144,7 +147,7 @@ func (p Plans) vmItems(i *client.VMInfo, l *notify.Ledger, guarded bool) (list [
 	return list
 }
 
-// otherItems tells of the conditions that cost no VM its protection, and have no event of their own.
+// otherItems reports the conditions that cost no VM its protection, and have no event of their own.
 func (v *View) otherItems(list client.Conditions, now time.Time) (items []notify.Item) {
 	for _, c := range list.Unmuted() {
 		item := otherItem(c, now)
@@ -172,7 +175,7 @@ func otherItem(c client.Condition, now time.Time) notify.Item {
 	return item
 }
 
-// whyUnwatched says why a trouble that was told is no longer watched, if that is so. Nothing shows that it has ended.
+// whyUnwatched says why a reported trouble is no longer watched, although nothing shows that it has ended. The result is empty if it is still watched.
 func (v *View) whyUnwatched(l *notify.Ledger, item notify.Item) string {
 	if _, known := l.Target(item.Subject); item.Kind == notify.TargetFailing && !known {
 		return "the notification target " + item.Subject + " was removed"
@@ -204,7 +207,7 @@ func (v *View) whyUnwatched(l *notify.Ledger, item notify.Item) string {
 	case item.Kind == notify.Down && i.GuestAnswers.Accepted && i.GuestAnswers.Doubt != client.DoubtUnasked:
 		return "it is accepted that " + item.Subject + " is not known to answer"
 	case item.Kind == notify.Down:
-		return whenMuted(item, toldAs(notify.Down, i.Conditions))
+		return whenMuted(item, reportedAs(notify.Down, i.Conditions))
 	}
 	return whenMuted(item, v.All().Where(func(c client.Condition) bool { return otherItem(c, time.Time{}).Is(item) }))
 }
@@ -216,7 +219,7 @@ func whenMuted(item notify.Item, list client.Conditions) string {
 	return ""
 }
 
-// ShouldRun reports whether a VM is expected to serve. That includes one that has powered off and can't be started again.
+// ShouldRun reports whether a VM is expected to serve. That includes a VM that has powered off and can't be started again.
 func ShouldRun(i *client.VMInfo) bool { return i.Power && (!i.Off() || isNotRunning(i)) }
 
 // IsDown reports whether a VM should run and serves nobody, and nobody has muted that.

@@ -207,7 +207,7 @@ func TestLowSpace(t *testing.T) {
 		}
 		list := SurveyOf(s, noon).View(nil, nil).Conditions
 		s.Noted, _ = s.Noted.Follow(list, nil, noon)
-		if len(toldAs(notify.LowSpace, list)) == 2 {
+		if len(reportedAs(notify.LowSpace, list)) == 2 {
 			low = append(low, free)
 		}
 	}

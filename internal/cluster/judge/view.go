@@ -24,8 +24,8 @@ type View struct {
 	Facts      map[string]Facts            // by VM
 	Components []client.Component          // nodes, stores and switches
 	subjects   map[string]client.Component // see outageSubjects
-	tested     []client.Component          // of the kinds that VMs list only while they fail
-	links      []client.Component          // all, also those that components leaves out
+	tested     []client.Component          // the services, taps and addresses, which VMs list only while they fail
+	links      []client.Component          // all links, including those that Components leaves out
 	Space      map[string]registry.Space   // by live host
 	StoreSpace map[string]registry.Space   // by address
 	Targets    map[string]Target
@@ -34,17 +34,17 @@ type View struct {
 
 // View makes a view of the survey's records and the VMs that it has described. The view shares no map with the
 // records, which a controller may go on to modify.
-func (y Survey) View(vms []client.VMInfo, voters []string) *View {
-	s := y.snapshot
-	v := &View{Revision: s.Revision, Made: y.now, Nodes: slices.Clone(s.Nodes), VMs: vms, Facts: map[string]Facts{},
-		Components: y.Components(vms), Targets: TargetsOf(s.VMs), reports: map[string]*registry.Report{}}
+func (sv Survey) View(vms []client.VMInfo, voters []string) *View {
+	s := sv.snapshot
+	v := &View{Revision: s.Revision, Made: sv.now, Nodes: slices.Clone(s.Nodes), VMs: vms, Facts: map[string]Facts{},
+		Components: sv.Components(vms), Targets: TargetsOf(s.VMs), reports: map[string]*registry.Report{}}
 	v.Space, v.StoreSpace = spaceOf(s)
-	v.Conditions, v.Noted = y.clusterConditions(v, voters), s.Noted
+	v.Conditions, v.Noted = sv.clusterConditions(v, voters), s.Noted
 	v.oldest, _ = s.OldestRelease()
-	v.links, _ = y.links()
+	v.links, _ = sv.links()
 	for _, i := range vms {
 		v.Facts[i.Name] = FactsOf(s, i.VM, voters)
-		v.tested = append(v.tested, y.tested(&i, v.Facts[i.Name].proof)...)
+		v.tested = append(v.tested, sv.tested(&i, v.Facts[i.Name].proof)...)
 	}
 	for host, a := range s.Alive {
 		v.reports[host] = a.Health
@@ -53,8 +53,9 @@ func (y Survey) View(vms []client.VMInfo, voters []string) *View {
 	return v
 }
 
-// tested lists the service, taps and addresses of a VM that should run: up with a fresh proof, and otherwise unknown. An outage ends only with the first.
-func (y Survey) tested(i *client.VMInfo, proof registry.Proof) (list []client.Component) {
+// tested lists the service, the taps and the addresses of a VM that should run. Each is up if its test passes now, and otherwise
+// unknown. An outage ends only when its component is up.
+func (sv Survey) tested(i *client.VMInfo, proof registry.Proof) (list []client.Component) {
 	if !i.Power || i.Off() {
 		return nil
 	}
@@ -68,14 +69,15 @@ func (y Survey) tested(i *client.VMInfo, proof registry.Proof) (list []client.Co
 	if !i.GuestAnswers.Accepted && i.GuestAnswers.Doubt != client.DoubtUnasked {
 		add(client.KindService, i.Name, i.GuestAnswers.Verdict == client.Yes)
 	}
-	t := y.findingsOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node, proof)
+	ev := sv.evidenceOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node, proof)
 	for _, a := range proof.Addresses {
-		add(client.KindAddress, a.IP.String(), t.primary.find(client.TestUnique, a.Segment()).Passes())
+		add(client.KindAddress, a.IP.String(), ev.primary.find(client.TestUnique, a.Segment()).Passes())
 	}
-	for _, h := range y.nodes {
-		o := t.host(h.Name)
-		for _, in := range t.segments {
-			if c := t.tap(o, in.Card); o.rehearses || i.FT && !i.IsPaired() && !h.Witness {
+	for _, h := range sv.nodes {
+		o := ev.host(h.Name)
+		for _, in := range ev.segments {
+			mayGetBackup := i.FT && !i.IsPaired() && !h.Witness
+			if c := ev.tap(o, in.Card); o.rehearses || mayGetBackup {
 				add(c.Kind, c.Name, o.rehearses && c.State == client.Up)
 			}
 		}
@@ -99,13 +101,14 @@ func (v *View) outageSubjects() map[string]client.Component {
 	}
 	for _, i := range v.VMs {
 		for _, c := range i.Health {
-			if c.Kind != client.KindDisk && !client.LeadsToLAN(c.Kind) && c.Kind != client.KindDrive && !listedWhileFailed(c.Kind) {
+			isStorage := c.Kind == client.KindDisk || c.Kind == client.KindDrive
+			if !isStorage && !client.LeadsToLAN(c.Kind) && !listedWhileFailed(c.Kind) {
 				continue
 			}
 			switch {
 			case listedWhileFailed(c.Kind):
 			case c.Cause != "":
-				c.State = client.Unknown // the outage is that of the cause
+				c.State = client.Unknown // only the cause has an outage
 			case c.State == client.Degraded:
 				c.State = client.Up // a replicated disk that has one current copy works
 			}

@@ -22,7 +22,7 @@ type Facts struct {
 	Primary  registry.Copy // zero unless it runs
 	StartsOn string        // the host on which it is about to start
 
-	// These are sentences.
+	// These texts become the evidence of conditions.
 	Obstacle string // why the planner does nothing, if its Hold does not say all
 	Arbiter  string // what etcd lacks
 	Waiting  string // why the only copy that this host knows of waits for a claim
@@ -35,7 +35,7 @@ type Facts struct {
 	due         bool     // it should run, even if its last primary has powered off
 	puttingBack bool
 	alarms      registry.Alarms
-	setAside    string
+	setAside    string // names the copies of its disks that were set aside
 	away        string // where its disks are, if no host that is up has them
 }
 
@@ -63,38 +63,41 @@ func poweredOffUnasked(s *registry.Snapshot, v client.VM) bool {
 	return s.Copies[v.Name][s.Claims[v.Name].Node].Unasked && v.Power && !observe.IsOn(s, v)
 }
 
-// Describe completes a VM: what it depends on, its conditions, and all that follows from those.
-func (y Survey) Describe(i *client.VMInfo, f Facts) {
-	t := y.findingsOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node, f.proof)
-	links := y.brokenLinks(i, f.Plan.Word == cluster.IsProtected)
-	i.Health = slices.Concat(y.storage(i, f.Primary), y.drives(i, f), y.network(i, f), t.components(), y.conflicts[i.Name], links, y.machines(i, f))
-	i.SinglePoints = y.singlePoints(i, f)
-	i.Address = t.shownAddress(i.Address)
+// Describe completes a VM: what it depends on, its conditions, and the status and answers that follow from the conditions.
+func (sv Survey) Describe(i *client.VMInfo, f Facts) {
+	ev := sv.evidenceOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node, f.proof)
+	links := sv.brokenLinks(i, f.Plan.Word == cluster.IsProtected)
+	i.Health = slices.Concat(sv.storage(i, f.Primary), sv.drives(i, f), sv.network(i, f), ev.components(), sv.conflicts[i.Name], links, sv.machines(i, f))
+	i.SinglePoints = sv.singlePoints(i, f)
+	i.Address = ev.shownAddress(i.Address)
 
-	found := slices.Concat(copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), t.conflictRule(), partRule(i),
-		waitingRule(f), y.tieRules(i, f), t.addressRules(i), t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health), t.hindranceRules(f), guestSpaceRule(i, f), alarmRule(i, f))
-	proofs := condition.Proofs{Guest: t.guestProof(), Fence: y.fenceProof(i.Name)}
+	found := slices.Concat(
+		copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), ev.conflictRule(), partRule(i),
+		waitingRule(f), sv.tieRules(i, f), ev.addressRules(i), ev.guestRules(), ev.warningRules(), ev.lanRules(), ev.blockedRule(i.Health),
+		ev.hindranceRules(f), guestSpaceRule(i, f), alarmRule(i, f),
+	)
+	proofs := condition.Proofs{Guest: ev.guestProof(), Fence: sv.fenceProof(i.Name)}
 	for _, b := range i.Backups() {
-		// Beside a primary that runs, a silent host may only have lost its daemon. Otherwise its last report says nothing.
+		// While the primary runs, a backup's silent host may only have lost its daemon. Without a primary, its last report proves nothing.
 		lostWithHost := f.Plan.Word == cluster.NotRunning && isDown(i, client.Subject(client.KindHost, b.Node))
 		if b.State == cluster.Protected.String() && !lostWithHost {
-			o := t.host(b.Node)
-			found = append(found, t.takeoverRules(o)...)
-			proofs.Backups = append(proofs.Backups, t.takeoverProof(o))
+			o := ev.host(b.Node)
+			found = append(found, ev.takeoverRules(o)...)
+			proofs.Backups = append(proofs.Backups, ev.takeoverProof(o))
 		}
 	}
 
 	if len(proofs.Backups) > 0 {
-		took, slow := t.failoverTime(f)
+		took, slow := ev.failoverTime(f)
 		i.FailoverSeconds, found = took.Seconds(), append(found, slow...)
 	}
 	i.Conditions = condition.List(i.Name, condition.Standing(found))
-	f.noted.Apply(i.Conditions, y.now)
+	f.noted.Apply(i.Conditions, sv.now)
 	muteAccepted(i.Conditions, f.proof)
 	condition.Sum(i, proofs)
-	i.Survives = y.survives(i, f)
+	i.Survives = sv.survives(i, f)
 	i.Health = append(i.Health, guestComponents(i)...)
-	t.addEvidence(i)
+	ev.addEvidence(i)
 }
 
 // waitingRule finds a copy that waits for a claim. The other copy may have won it, and serve clients that this host can't see.
@@ -114,14 +117,14 @@ func muteAccepted(list client.Conditions, p registry.Proof) {
 	}
 }
 
-// AcceptedReason is that of the mutes which tandem ft accept makes.
+// AcceptedReason is the reason of the mutes that tandem ft accept makes.
 const AcceptedReason = "accepted with tandem ft accept"
 
 // guestComponents lists the service and the guest, which are components only while they are down.
 func guestComponents(i *client.VMInfo) (list []client.Component) {
 	for _, kind := range []string{client.KindService, client.KindGuest} {
 		c := client.Component{Kind: kind, Name: i.Name, State: client.Down}
-		about := i.Conditions.Where(func(k client.Condition) bool { return k.Component == c.Subject() })
+		about := i.Conditions.Where(func(other client.Condition) bool { return other.Component == c.Subject() })
 		if len(about) == 0 || !i.Power {
 			continue
 		}
