@@ -4,12 +4,12 @@ package main
 
 // ofDaemons are the bugs where two features of the daemon meet.
 var ofDaemons = []mutant{
-	{"daemon: doubted disks stay stale when all servers are back", "internal/cluster/node/disks/fork.go",
+	{"daemon: unconfirmed disks stay stale when all servers are back", "internal/cluster/node/disks/fork.go",
 		`if s.IsVindicated(`, `if false && s.IsVindicated(`, "./test/truth", "TestFeaturesMeet/last-server", ""},
 	{"daemon: a server that is cut off reports its guest as served", "internal/cluster/availability/sighting.go",
 		`case !current:`, `case false && !current:`, "./test/truth", "TestFeaturesMeet/cut-off", ""},
 	{"daemon: a command check hides a dead network", "internal/cluster/node/report/track.go",
-		`&& !t.Inside`, `&& (true || !t.Inside)`, "./test/truth", "TestFeaturesMeet/dead-network", ""},
+		`overLAN || !t.Inside`, `true`, "./test/truth", "TestFeaturesMeet/dead-network", ""},
 	{"daemon: a link that is held down is no hindrance", "internal/cluster/judge/inside.go",
 		`if card.Down {`, `if false && card.Down {`, "./test/truth", "TestFeaturesMeet/link-down", ""},
 	{"daemon: the first boot is an outage", "internal/cluster/node/report/report.go",

@@ -11,7 +11,7 @@ var ofStatus = []mutant{
 	{"report: a guest that may be cut off counts as served", "internal/cluster/condition/kinds_guest.go",
 		"DoubtPath, Traits: Probed | InGuest | Outside | ClientPath", "DoubtPath, Traits: Probed | InGuest | Outside", "./test/truth", "TestRareFaults/unproven", ""},
 	{"report: an answer at the wrong address counts as service", "internal/cluster/availability/sighting.go",
-		"now-own.Resumed > s.Patience", "false", "./test/truth", "TestRareFaults/elsewhere", ""},
+		"now-own.Resumed > s.MaxAge", "false", "./test/truth", "TestRareFaults/elsewhere", ""},
 	{"status: a host that has cut the guest off counts as fit again", "internal/cluster/judge/memory.go",
 		`if !barred && (r.shownBy`, `if false && (r.shownBy`, "./test/truth", "TestRareFaults/barred", ""},
 	{"status: no third party decides which server is cut off", "internal/cluster/judge/lan.go",

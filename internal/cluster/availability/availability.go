@@ -36,7 +36,7 @@ func (m Millis) In(zone *time.Location) time.Time { return time.UnixMilli(int64(
 
 func (m Millis) seconds() float64 { return float64(m) / float64(Second) }
 
-// Weight says how well a server knows what it reports.
+// Weight is the strength of the evidence for a span.
 type Weight uint8
 
 // The weights, from the weakest.
@@ -75,7 +75,8 @@ func (s Span) isSum() bool { return s.State == "" }
 func (s Span) sum() (sum Sum) {
 	switch length := s.To - s.From; s.State {
 	case client.StateServed:
-		if sum.Served = length; s.Protected {
+		sum.Served = length
+		if s.Protected {
 			sum.Protected = length
 		}
 	case client.StateDown:
@@ -135,7 +136,7 @@ func (t Timeline) Within(from, to Millis) (part Timeline) {
 	return part
 }
 
-// then appends a span in place, and joins it to the last one if it continues that.
+// then appends a span in place, and joins it to the last one if it continues that span.
 func (t Timeline) then(s Span) Timeline {
 	switch last := len(t) - 1; {
 	case s.To <= s.From, s.State == client.StateUnobserved:
@@ -159,7 +160,8 @@ func (t Timeline) paint(s Span) Timeline {
 	next, done := make(Timeline, 0, len(t)+2), s.From
 	for _, old := range t {
 		next = next.then(s.within(done, old.From))
-		if old.To > s.From && old.From < s.To && s.From < s.To && s.beats(old) {
+		overlaps := old.To > s.From && old.From < s.To && s.From < s.To
+		if overlaps && s.beats(old) {
 			next = next.then(old.within(old.From, s.From)).then(s.within(old.From, old.To)).then(old.within(s.To, old.To))
 		} else {
 			next = next.then(old)
@@ -169,7 +171,7 @@ func (t Timeline) paint(s Span) Timeline {
 	return next.then(s.within(done, s.To))
 }
 
-// condensed has at most some spans. It sums up the shortest neighbours, so long outages keep their times and all totals stay exact.
+// condensed returns a timeline of at most the given number of spans. It sums up the shortest neighbours, so long outages keep their times and all totals stay exact.
 func (t Timeline) condensed(most int) Timeline {
 	if len(t) > most {
 		t = slices.Clone(t)

@@ -31,7 +31,7 @@ type Pause struct {
 	At     Millis           `json:"at"`
 	Kind   client.PauseKind `json:"kind"`
 	Host   string           `json:"host"`
-	Epoch  uint64           `json:"epoch"` // that its claim has won, which identifies it
+	Epoch  uint64           `json:"epoch"` // the epoch that began with the pause, which identifies it
 	Length Millis           `json:"length,omitempty"`
 }
 
@@ -49,7 +49,9 @@ func (a Account) With(other Account) Account {
 
 // Bounded makes an account fit into the record of one day.
 func (a Account) Bounded() Account {
-	for a.Spans = a.Spans.condensed(maxSpans); len(a.Pauses) > maxPauses; a.Unlisted++ {
+	a.Spans = a.Spans.condensed(maxSpans)
+	for len(a.Pauses) > maxPauses {
+		a.Unlisted++
 		shortest := slices.Index(a.Pauses, slices.MinFunc(a.Pauses, func(p, q Pause) int { return cmp.Compare(p.Length, q.Length) }))
 		a.Pauses = slices.Concat(a.Pauses[:shortest], a.Pauses[shortest+1:])
 	}
@@ -58,22 +60,36 @@ func (a Account) Bounded() Account {
 
 // Check refuses an account that no server could have made, such as one from a damaged file.
 func (a Account) Check() error {
-	const latest = 200 * 366 * OneDay
-	valid, end := len(a.Spans) <= maxSpans && len(a.Pauses) <= maxPauses && a.Unlisted >= 0, Millis(0)
+	valid := len(a.Spans) <= maxSpans && len(a.Pauses) <= maxPauses && a.Unlisted >= 0
+	var end Millis
 	for _, s := range a.Spans {
-		sum := s.sum()
-		valid = valid && end <= s.From && s.From < s.To && s.To < latest && len(s.Cause) <= maxName && len(s.State) <= maxName &&
-			min(sum.Served, sum.Down, sum.Off, sum.Protected) >= 0 && max(sum.Served, sum.Down, sum.Off) < latest &&
-			sum.Served+sum.Down+sum.Off <= s.To-s.From && sum.Protected <= sum.Served
+		valid = valid && end <= s.From && s.isValid()
 		end = s.To
 	}
 	for _, p := range a.Pauses {
-		valid = valid && 0 <= p.Length && p.Length <= p.At && p.At < latest && len(p.Host) <= maxName && len(p.Kind) <= maxName
+		valid = valid && p.isValid()
 	}
 	if !valid {
 		return errors.New("it has impossible times or sizes")
 	}
 	return nil
+}
+
+// latest bounds the stored times, so that no sum of them overflows.
+const latest = 200 * 366 * OneDay
+
+func (s Span) isValid() bool {
+	sum := s.sum()
+	timesFit := s.From < s.To && s.To < latest
+	namesFit := len(s.Cause) <= maxName && len(s.State) <= maxName
+	sumsFit := min(sum.Served, sum.Down, sum.Off, sum.Protected) >= 0 && max(sum.Served, sum.Down, sum.Off) < latest
+	addsUp := sum.Served+sum.Down+sum.Off <= s.To-s.From && sum.Protected <= sum.Served
+	return timesFit && namesFit && sumsFit && addsUp
+}
+
+func (p Pause) isValid() bool {
+	timesFit := 0 <= p.Length && p.Length <= p.At && p.At < latest
+	return timesFit && len(p.Host) <= maxName && len(p.Kind) <= maxName
 }
 
 // Day is the account of one day in UTC, which is the unit in which the record is stored.
@@ -89,9 +105,11 @@ func CheckDays(days []Day) error {
 			return err
 		}
 		outside := func(from, to Millis) bool { return from < d.Begins || to > d.Begins+OneDay }
-		if d.Begins < 0 || d.Begins != Midnight(d.Begins) || i > 0 && d.Begins <= days[i-1].Begins ||
-			slices.ContainsFunc(d.Spans, func(s Span) bool { return outside(s.From, s.To) }) ||
-			slices.ContainsFunc(d.Pauses, func(p Pause) bool { return outside(p.At, p.At+1) }) {
+		isDay := d.Begins >= 0 && d.Begins == Midnight(d.Begins)
+		inOrder := i == 0 || d.Begins > days[i-1].Begins
+		spillsOver := slices.ContainsFunc(d.Spans, func(s Span) bool { return outside(s.From, s.To) }) ||
+			slices.ContainsFunc(d.Pauses, func(p Pause) bool { return outside(p.At, p.At+1) })
+		if !isDay || !inOrder || spillsOver {
 			return errors.New("its days are mixed up")
 		}
 	}

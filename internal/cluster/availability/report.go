@@ -97,7 +97,8 @@ func (t Timeline) outages(from, to Millis, zone *time.Location) []client.Outage 
 	}
 	for _, s := range t.Within(from, to) {
 		add(client.StateUnobserved, done, s.From, s.From-done, "")
-		if done = s.To; s.isSum() {
+		done = s.To
+		if s.isSum() {
 			s.Cause = client.CauseIntermittent
 		}
 		add(client.StateDown, s.From, s.To, s.sum().Down, s.Cause)

@@ -13,16 +13,16 @@ import (
 
 // Tests is what a server's own tests say of a VM's service. The status waits for several failures in a row, so it is too slow to date an outage.
 type Tests struct {
-	Result   Result
-	Partial  bool   // the VM has a check that this server can't make
-	Checks   bool   // they are checks, and not only questions for the guest's address
-	Local    bool   // the guest runs on this server, so its answers do not cross the LAN
-	CutOff   Millis // since when this server reaches nothing on the LAN; 0 if it does
-	Missed   bool   // one has failed since the last look, even if it passes again
-	Broke    Millis // its last pass before that; 0 if it had none
-	Resumed  Millis // since when all of them pass
-	Passed   Millis // the oldest of their last passes
-	Patience Millis // how long a pass counts
+	Result  Result
+	Partial bool   // the VM has a check that this server can't make
+	Checks  bool   // they are checks, and not only questions for the guest's address
+	Local   bool   // the guest runs on this server, so its answers do not cross the LAN
+	CutOff  Millis // since when this server reaches nothing on the LAN; 0 if it does
+	Missed  bool   // a test has failed since the last sighting, even if it passes again
+	Broke   Millis // that test's last pass before the failure; 0 if it had none
+	Resumed Millis // since when all of them pass
+	Passed  Millis // the oldest of their last passes
+	MaxAge  Millis // how long a pass counts
 }
 
 // Result sums up Tests.
@@ -32,12 +32,12 @@ type Result uint8
 const (
 	Untested Result = iota // the server makes no test
 	Passing
-	Pending // one has no fresh outcome yet
+	Pending // some test has no fresh outcome yet
 	Failing
 	Failed // for long enough that the status knows of it
 )
 
-// Sighting is how a VM is at one moment, as far as one server knows.
+// Sighting is the state of a VM at one moment, as far as one server knows.
 type Sighting struct {
 	Tests
 	State     client.ServiceState // empty while a result is awaited
@@ -51,13 +51,13 @@ type Sighting struct {
 	Gone      bool   // no copy runs
 }
 
-// leastPatience covers the restart of a daemon.
-const leastPatience = 10 * Second
+// leastMaxAge covers the restart of a daemon.
+const leastMaxAge = 10 * Second
 
 // Sight combines a server's own tests with the VM's status. Without etcd the status is not current, and does not count.
 func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 	s := Sighting{Tests: own, Told: Millis(i.Told) * Second}
-	s.Patience = max(s.Patience, leastPatience)
+	s.MaxAge = max(s.MaxAge, leastMaxAge)
 	unplugged := i.Conditions.Has(condition.CardUnplugged) && i.Conditions.Has(condition.GuestSilent) // no address is tested then
 	switch off := i.Conditions.Has(condition.Off); {
 	case !current && unplugged && own.Local: // only an order through this server could have brought the link up
@@ -79,7 +79,7 @@ func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 		s.State, s.Weight, s.Cause = client.StateDown, Seen, why
 	case own.Local && own.Result == Failed && i.Conditions.Has(condition.GuestSilent): // a switch may answer other servers in the guest's name
 		s.State, s.Weight, s.Cause = client.StateDown, Certain, why
-	case own.Result == Passing && now-own.Resumed > s.Patience && i.Conditions.Has(condition.GuestSilent): // it answers, but not at its service address
+	case own.Result == Passing && now-own.Resumed > s.MaxAge && i.Conditions.Has(condition.GuestSilent): // it answers, but not at its service address
 		s.State, s.Weight, s.Cause = client.StateDown, Seen, why
 	case own.Result == Passing && slices.ContainsFunc(i.Conditions.Unmuted(), isOnClientPath):
 		s.State = client.StateUnobserved
@@ -99,10 +99,11 @@ func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 	return s
 }
 
-// alone is the sighting of a server without etcd, which may be the one that is cut off. So it is sure only that a guest
+// alone completes the sighting of a server without etcd, which may itself be cut off. So it is sure only that a guest
 // elsewhere answers, or that its own guest does not.
 func (s Sighting) alone() Sighting {
-	switch s.Alone, s.Cause = true, s.cause(); {
+	s.Alone, s.Cause = true, s.cause()
+	switch {
 	case s.CutOff != 0 && s.Local:
 		s.State, s.Cause, s.Missed, s.Broke = client.StateDown, client.Cause(condition.BridgeDown), true, s.CutOff
 		return s
@@ -144,5 +145,6 @@ func causeOf(list client.Conditions) client.Cause {
 // IsCause reports whether a kind of condition says that a VM serves nobody.
 func IsCause(kind client.ConditionKind) bool {
 	m := condition.Of(kind)
-	return m.Message == notify.Down || kind == condition.PoweredOff || m.Affects == condition.Guest && m.Doubt == client.DoubtStarting
+	booting := m.Affects == condition.Guest && m.Doubt == client.DoubtStarting
+	return m.Message == notify.Down || kind == condition.PoweredOff || booting
 }

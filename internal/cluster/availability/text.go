@@ -15,7 +15,7 @@ import (
 	"tandem/client"
 )
 
-// Text is a report for people. It lists at most some outages and pauses of each VM, which are the newest.
+// Text is a report for people. Of each VM's outages and pauses, it lists only the newest, up to the number most.
 func Text(r client.Report, most int) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "From %s to %s\n\n", r.From.Format(time.DateTime), r.To.Format(time.DateTime+" -07:00"))
@@ -50,7 +50,7 @@ func Text(r client.Report, most int) string {
 	return b.String()
 }
 
-// Count returns how often a VM was down, and how many failures of a copy it has run through without that.
+// Count returns how often a VM was down, and how many failures of a copy it has survived without an outage.
 func Count(a client.Availability) (outages, spared int) {
 	for _, o := range a.Outages {
 		if o.State == client.StateDown {
@@ -83,7 +83,8 @@ func writeList(b *strings.Builder, title string, rows []string, most, unlisted i
 	}
 	left := max(0, len(rows)-most)
 	fmt.Fprintf(b, "\n%s\n", title)
-	if writeTable(b, rows[left:]); left+unlisted > 0 {
+	writeTable(b, rows[left:])
+	if left+unlisted > 0 {
 		fmt.Fprintf(b, "  and %d more\n", left+unlisted)
 	}
 }

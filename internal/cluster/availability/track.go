@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// doubtTime is how long the status must say that a VM is down which this server has just seen serve. A failover may
-	// look like that for a moment. Waiting costs nothing, because the outage is dated back.
-	doubtTime = 3 * Second
-	// longestGap bounds what is inferred about a time in which this server did not look. A longer gap is more likely a wrong clock.
+	// confirmTime is how long the status must call a VM down that this server has just seen serving. A failover may
+	// look like an outage for a moment. Waiting costs nothing, because the outage is dated back.
+	confirmTime = 3 * Second
+	// longestGap bounds what is inferred about a time in which this server observed nothing. A longer gap is more likely a wrong clock.
 	longestGap = 31 * OneDay
 	// explainTime is how long after a gap the status may take to show that the VM has ended in it.
 	explainTime = 60 * Second
@@ -28,11 +28,11 @@ type Track struct {
 	Last      Span   `json:"last"`                 // the newest state, and until when it is known
 	DownSince Millis `json:"down_since,omitempty"` // of an outage that lasts
 	Boot      uint64 `json:"boot"`                 // Sighting.Boot
-	// Gap is a time in which this server did not look, and its last state before that. It is kept until it is explained.
+	// Gap is a time in which this server observed nothing, with the last state before that time. It is kept until it is explained.
 	Gap      Span   `json:"gap,omitzero"`
 	Stopping Millis `json:"stopping,omitempty"` // when the guest was asked to shut down
 
-	proven Millis // served time after this rests on no answer yet, so it is not stored
+	proven Millis // no answer confirms the served time after this moment yet, so that time is not stored
 }
 
 // Note adds a sighting, and reports whether more has changed than the end of the newest state.
@@ -42,16 +42,16 @@ func (t *Track) Note(s Sighting, now Millis) (changed bool) {
 	}
 	before, from, rebooted := *t, min(t.Last.To, now), s.Boot != t.Boot
 	served := t.Last.State == client.StateServed
-	doubted := s.State == client.StateDown && s.Weight == Inferred && now-from < doubtTime
+	unconfirmed := s.State == client.StateDown && s.Weight == Inferred && now-from < confirmTime
 	switch {
 	case t.Last.State == client.StateOff && s.State == "" && s.Alone: // it may have been started, so this becomes a gap
 		return false
-	case now-from > s.Patience, served && rebooted:
+	case now-from > s.MaxAge, served && rebooted:
 		if t.Gap.State == "" {
 			t.Gap = Span{From: max(from, now-longestGap), State: t.Last.State}
 		}
 		t.Gap.To, t.Last, from = now, Span{From: now, To: now, State: client.StateUnobserved}, now
-	case served && (s.State == "" || doubted):
+	case served && (s.State == "" || unconfirmed):
 		return false
 	}
 	if 0 < s.Checked && s.Checked < t.Gap.To { // the report of a server that is gone outlives it until etcd has had a quorum for some seconds
@@ -64,12 +64,15 @@ func (t *Track) Note(s Sighting, now Millis) (changed bool) {
 		t.lapse(s, from, now)
 	}
 	t.Boot, t.Account = s.Boot, t.Bounded()
-	return !t.Last.sameState(before.Last) || t.Last.From != before.Last.From || t.Gap != before.Gap || rebooted
+	newState := !t.Last.sameState(before.Last) || t.Last.From != before.Last.From
+	return newState || t.Gap != before.Gap || rebooted
 }
 
 // explainGap paints the gap once it is clear what has happened in it. If the VM has simply kept running, the gap stays unobserved.
 func (t *Track) explainGap(s Sighting, rebooted bool, now Millis) {
-	switch gap := t.Gap; {
+	gap := t.Gap
+	seenServing := s.State == client.StateServed && s.Weight != Inferred
+	switch {
 	case gap.State == "":
 	case gap.State == client.StateOff:
 		if s.Told+Second > gap.From && (rebooted || s.State != client.StateOff) { // it was started meanwhile
@@ -79,7 +82,7 @@ func (t *Track) explainGap(s Sighting, rebooted bool, now Millis) {
 	case rebooted || s.Gone:
 		t.Spans = t.Spans.Paint(Span{From: gap.From, To: now, State: client.StateDown, Cause: client.CauseCopiesLost})
 		t.DownSince = min(cmp.Or(t.DownSince, gap.From), gap.From)
-	case now-gap.To < explainTime && s.State != client.StateOff && (s.State != client.StateServed || s.Weight == Inferred):
+	case now-gap.To < explainTime && s.State != client.StateOff && !seenServing:
 		return
 	}
 	t.Gap = Span{}
@@ -89,13 +92,15 @@ func (t *Track) explainGap(s Sighting, rebooted bool, now Millis) {
 func (t *Track) serve(s Sighting, from, now Millis) {
 	switch last := t.Last; {
 	case last.State != client.StateServed:
-		if last.From, last.To = from, min(max(from, s.Resumed), now); s.Missed {
+		last.From, last.To = from, min(max(from, s.Resumed), now)
+		if s.Missed {
 			last.To = min(max(t.Last.From, s.Resumed), now)
 		}
-		if from = last.To; last.From < last.To {
+		from = last.To
+		if last.From < last.To {
 			t.extend(last)
 		}
-	case s.Missed: // it has begun and ended since the last sighting
+	case s.Missed: // an outage has begun and ended since the last sighting
 		began := min(from, cmp.Or(s.Broke, from))
 		from = min(max(began, s.Resumed), now)
 		t.extend(Span{From: began, To: from, State: client.StateDown, Weight: Seen, Cause: s.Cause})
@@ -139,10 +144,10 @@ func (t *Track) extend(s Span) {
 	t.Last = s
 }
 
-// Resume continues a track from a file. Nothing had changed until a time at which the server last looked.
-func (t *Track) Resume(looked Millis) {
-	if rest := t.Last; rest.To != 0 && rest.To < looked && looked-rest.To < longestGap {
-		rest.From, rest.To = rest.To, looked
+// Resume continues a track from a file. The last state is known to have lasted until the server's last observation.
+func (t *Track) Resume(observedUntil Millis) {
+	if rest := t.Last; rest.To != 0 && rest.To < observedUntil && observedUntil-rest.To < longestGap {
+		rest.From, rest.To = rest.To, observedUntil
 		t.extend(rest)
 	}
 }

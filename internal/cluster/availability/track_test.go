@@ -18,10 +18,10 @@ const period = 5 * Second
 // server checks a service every period, looks every second, and stores its track now and then.
 type server struct {
 	Track
-	phase   Millis
-	tests   Tests
-	journal []byte
-	looked  Millis
+	phase         Millis
+	tests         Tests
+	journal       []byte
+	observedUntil Millis
 }
 
 func (s *server) check(answered bool, now Millis) {
@@ -33,7 +33,7 @@ func (s *server) check(answered bool, now Millis) {
 	default:
 		s.tests.Passed = now
 	}
-	s.tests.Checks, s.tests.Patience = true, 2*period
+	s.tests.Checks, s.tests.MaxAge = true, 2*period
 }
 
 func (s *server) look(i *client.VMInfo, current bool, boot uint64, now Millis) {
@@ -41,7 +41,7 @@ func (s *server) look(i *client.VMInfo, current bool, boot uint64, now Millis) {
 	if sighting.Boot = boot; s.Note(sighting, now) {
 		s.journal, _ = json.Marshal(s.Track)
 	}
-	s.looked, s.tests.Missed = now, s.tests.Result == Failing
+	s.observedUntil, s.tests.Missed = now, s.tests.Result == Failing
 }
 
 func (s *server) store(record *Account) {
@@ -56,7 +56,7 @@ func (s *server) restart(t *testing.T) {
 	if err := json.Unmarshal(s.journal, &s.Track); err != nil {
 		t.Fatal(err)
 	}
-	s.Resume(s.looked)
+	s.Resume(s.observedUntil)
 }
 
 // The faults of TestRandomFaults.

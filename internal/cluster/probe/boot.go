@@ -9,11 +9,11 @@ import "tandem/internal/cluster/registry"
 type boot struct {
 	powerOns uint64
 	crash    string
-	proven   bool // the test has passed since those two last changed
+	proven   bool // the test has passed since powerOns or crash last changed
 	streak   streak
 }
 
-// follow takes the primary's record.
+// follow starts again if the primary's record shows a new crash or reset.
 func (b *boot) follow(primary registry.Copy) {
 	if primary.PowerOns != b.powerOns || primary.Crash != b.crash {
 		*b = boot{powerOns: primary.PowerOns, crash: primary.Crash}

@@ -16,19 +16,19 @@ import (
 	"tandem/internal/host/site"
 )
 
-// checkKey identifies a checkSeries. It ends with the VM's primary, and with a change of the check.
+// checkKey identifies a checkSeries. A new primary or a change of the check starts a new series.
 type checkKey struct{ vm, owner, digest string }
 
-// checkSeries is one of the operator's checks, made again and again.
+// checkSeries holds the results of one of the operator's checks.
 type checkSeries struct {
 	steadiness
-	boot        boot
-	last        Outcome
-	passed      time.Time
-	run         run
-	missed      int // in a row
-	asked, used time.Time
-	running     bool
+	boot         boot
+	last         Outcome
+	passed       time.Time
+	interruption interruption
+	missed       int // in a row
+	asked, used  time.Time
+	running      bool
 }
 
 // lacksAgent reports whether a command has had no result, because the guest agent has not run it.
@@ -36,16 +36,16 @@ func lacksAgent(c vmspec.ServiceCheck, o Outcome) bool {
 	return c.Protocol == vmspec.Command && len(o.Answering) == 0 && !o.Refused && !o.Impossible
 }
 
-// note enters an outcome. The agent's silence is a streak of its own, which tells of a guest that hangs as a whole.
+// note records an outcome. Silence of the guest agent forms a streak of its own, because it suggests that the whole guest hangs.
 func (s *checkSeries) note(c vmspec.ServiceCheck, o Outcome, now time.Time) {
-	s.boot.streak.note(len(o.Answering) == 0 && !o.Impossible && lacksAgent(c, o) == lacksAgent(c, s.last), now)
-	silent := lacksAgent(c, s.last)
+	failed, agentWasSilent := len(o.Answering) == 0 && !o.Impossible, lacksAgent(c, s.last)
+	s.boot.streak.note(failed && lacksAgent(c, o) == agentWasSilent, now)
 	s.running, s.last = false, o
 	switch {
 	case o.Impossible:
 		s.missed = 0
 	case len(o.Answering) > 0:
-		s.run.pass(s.passed, s.missed > 0 && !silent, now)
+		s.interruption.pass(s.passed, s.missed > 0 && !agentWasSilent, now)
 		s.missed, s.passed, s.boot.proven = 0, now, true
 	default:
 		s.missed++
@@ -72,7 +72,7 @@ func (s *checkSeries) finding(c vmspec.ServiceCheck, before bool, now time.Time)
 	return f
 }
 
-// askChecks makes the operator's checks. Only the guest's own host has its agent.
+// askChecks makes the operator's checks. Only the primary's host can run commands through the guest agent.
 func (w *watch) askChecks() {
 	for _, c := range vmspec.ServiceChecks(w.vm.Spec) {
 		if c.Protocol == vmspec.Command && !w.here.Primary {
@@ -87,10 +87,10 @@ func (w *watch) askChecks() {
 		w.checks[key], s.used = s, w.now
 		s.boot.follow(w.primaryCopy)
 
-		q := w.serviceQuestion(w.given)
+		q := w.serviceQuestion(w.serviceAddress)
 		q.Test, q.Check, q.Secret, q.checks = client.TestCheck, c, secret.Value, s
 		pause := c.Period
-		switch { // the status may be waiting for it
+		switch { // check more often while the status or a reboot waits for the result
 		case s.passed.IsZero() && w.proof.Starting:
 			pause = min(pause, AskTime)
 		case !s.passed.IsZero() && !s.boot.proven:
@@ -99,18 +99,20 @@ func (w *watch) askChecks() {
 			pause = min(pause, askEvery)
 		}
 		if !s.running && w.now.Sub(s.asked) >= pause {
-			q.Doubtful = !w.isOnlyUser(q.Stations[0].IP)
+			q.MayBeOtherVM = !w.isOnlyUser(q.Stations[0].IP)
 			s.running, s.asked = true, w.now
 			w.due = append(w.due, q)
 		}
 		before := slices.Contains(w.proof.Checks, key.digest)
 		f := s.finding(c, before, w.now)
-		if missed := s.missed > 0; !c.Warns {
-			blameless := s.last.Impossible || missed && (lacksAgent(c, s.last) || !s.last.Refused && !before && s.passed.IsZero())
-			w.addServiceTest(f, ServiceTest{Inside: c.Protocol == vmspec.Command, Usable: !blameless, Fails: missed, Passed: s.passed, Patience: c.Period + c.Timeout}, s.run, s.boot)
+		if !c.Warns {
+			missed := s.missed > 0
+			alwaysIgnored := !s.last.Refused && !before && s.passed.IsZero()
+			inconclusive := s.last.Impossible || missed && (lacksAgent(c, s.last) || alwaysIgnored)
+			w.addServiceTest(f, ServiceTest{Inside: c.Protocol == vmspec.Command, Usable: !inconclusive, Fails: missed, Passed: s.passed, MaxAge: c.Period + c.Timeout}, s.interruption, s.boot)
 		}
 		f.Setting, f.Card, f.VLAN = key.digest, q.Segment.Card, q.Segment.VLAN
-		w.rate(&s.boot.streak, c.Name, c.Failures, &f)
+		w.markOverdue(&s.boot.streak, c.Name, c.Failures, &f)
 		w.own.Add(f)
 	}
 }
@@ -118,10 +120,12 @@ func (w *watch) askChecks() {
 // isOnlyUser reports whether this guest, and no other on the same network, was last seen to use an address.
 func (w *watch) isOnlyUser(ip netip.Addr) bool {
 	uses := func(v client.VM) bool { return observe.GuestOf(w.records, v.Name, w.self) == ip.String() }
-	rival := func(v client.VM) bool {
-		return v.Name != w.vm.Name && v.Power && uses(v) && slices.ContainsFunc(specs.CardsOf(v), func(c site.Card) bool {
-			return slices.ContainsFunc(w.cards, func(own site.Card) bool { return own.Segment() == c.Segment() })
-		})
+	sharesNetwork := func(c site.Card) bool {
+		return slices.ContainsFunc(w.cards, func(own site.Card) bool { return own.Segment() == c.Segment() })
 	}
-	return uses(w.vm) && !slices.ContainsFunc(w.records.VMs, rival)
+	alsoUses := func(v client.VM) bool {
+		runsBeside := v.Name != w.vm.Name && v.Power
+		return runsBeside && uses(v) && slices.ContainsFunc(specs.CardsOf(v), sharesNetwork)
+	}
+	return uses(w.vm) && !slices.ContainsFunc(w.records.VMs, alsoUses)
 }

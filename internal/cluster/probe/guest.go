@@ -17,40 +17,41 @@ import (
 	"tandem/internal/host/site"
 )
 
-// maxAddresses bounds what is taken from a copy.
+// maxAddresses bounds the lists that are read from a copy's status.
 const maxAddresses = 64
 
-// watch is one step's work on one VM.
+// watch holds what one call of Step needs to test one VM.
 type watch struct {
 	*Prober
-	vm        client.VM
-	cards     []site.Card
-	proof     registry.Proof
-	here      Copy // zero if this host has none
-	addresses []registry.GuestAddress
-	given     netip.Addr // that clients use, if the operator has said so
+	vm             client.VM
+	cards          []site.Card
+	proof          registry.Proof
+	here           Copy // zero if this host has none
+	addresses      []registry.GuestAddress
+	serviceAddress netip.Addr // the --service-address, if the VM has one
 
 	primaryCopy registry.Copy
 
 	own     registry.Evidence
 	others  []registry.Evidence // of the other hosts, under the same primary
-	primary registry.Evidence   // the one of those that is from the primary's host
+	primary registry.Evidence   // the evidence of the primary's host, if that is another host
 }
 
-// watch begins the work on a VM, if this host has to test it. A host that has failed keeps testing, or nothing could clear it.
+// watch begins the work on a VM, if this host has to test it. A suspect host keeps testing, because only a pass clears it.
 func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watch, bool) {
 	s, claim := p.records, p.records.Claims[v.Name]
-	w := &watch{Prober: p, vm: v, proof: s.Proof(v), given: vmspec.ServiceAddress(v.Spec), own: own}
+	w := &watch{Prober: p, vm: v, proof: s.Proof(v), serviceAddress: vmspec.ServiceAddress(v.Spec), own: own}
 	if at := slices.IndexFunc(copies, func(c Copy) bool { return c.VM == v.Name }); at >= 0 {
 		w.here = copies[at]
-	} else if !s.Dumped && (!s.Copies[v.Name][claim.Node].Alive || !standsIn(s, v.Name, p.self) && !slices.Contains(w.proof.Suspects, p.self) && !isRouted(v)) {
+	} else if !w.testsWithoutCopy() {
 		return nil, false
 	}
 	w.cards, w.own.Owner = specs.CardsOf(v), claim.Owner
 	w.primaryCopy = s.Copies[v.Name][claim.Node]
 	for _, h := range s.Nodes {
 		if report := s.Alive[h.Name].Health; h.Name != p.self && report != nil && report.Evidence[v.Name].Owner == claim.Owner {
-			if w.others = append(w.others, report.Evidence[v.Name]); h.Name == claim.Node {
+			w.others = append(w.others, report.Evidence[v.Name])
+			if h.Name == claim.Node {
 				w.primary = report.Evidence[v.Name]
 			}
 		}
@@ -60,41 +61,61 @@ func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watc
 		used = append(addressesOf(w.here), configuredAddress(v.Spec)...)
 	}
 	for _, a := range slices.Concat(w.routedAddresses(), w.proof.Addresses, used) {
-		if a.IP.IsValid() && a.Card >= 0 && a.Card < len(w.cards) && w.mayHave(a) && (a.VLAN == 0 || w.cards[a.Card].VLAN == 0) && !slices.Contains(w.addresses, a) {
+		if w.isPossible(a) && !slices.Contains(w.addresses, a) {
 			w.addresses = append(w.addresses, a)
 		}
 	}
-	w.putGivenFirst()
+	w.putServiceAddressFirst()
 	if w.here.Primary {
 		w.own.Addresses = w.addresses
 	}
 	return w, v.Power
 }
 
-// putGivenFirst makes the address that clients use the one that is asked for over the LAN. If the guest has not been seen to use it,
+// testsWithoutCopy reports whether this host tests the VM although it has no copy of it.
+func (w *watch) testsWithoutCopy() bool {
+	s, vm := w.records, w.vm.Name
+	if s.Dumped { // the records are too old to tell
+		return true
+	}
+	runs := s.Copies[vm][s.Claims[vm].Node].Alive
+	return runs && (replacesBackupHost(s, vm, w.self) || slices.Contains(w.proof.Suspects, w.self) || isRouted(w.vm))
+}
+
+// isPossible reports whether the guest could use an address. The address may come from a copy's untrusted status.
+func (w *watch) isPossible(a registry.GuestAddress) bool {
+	if !a.IP.IsValid() || a.Card < 0 || a.Card >= len(w.cards) {
+		return false
+	}
+	taggedTwice := a.VLAN != 0 && w.cards[a.Card].VLAN != 0
+	return w.mayHave(a) && !taggedTwice
+}
+
+// putServiceAddressFirst puts the service address first, so that the other hosts ask for it. If the guest has not been seen to use it,
 // it is looked for in each of the guest's segments.
-func (w *watch) putGivenFirst() {
-	if !w.given.IsValid() {
+func (w *watch) putServiceAddressFirst() {
+	if !w.serviceAddress.IsValid() {
 		return
 	}
-	isGiven := func(a registry.GuestAddress) bool { return a.IP == w.given }
-	first := slices.DeleteFunc(slices.Clone(w.addresses), func(a registry.GuestAddress) bool { return !isGiven(a) })
+	isServiceAddress := func(a registry.GuestAddress) bool { return a.IP == w.serviceAddress }
+	first := slices.DeleteFunc(slices.Clone(w.addresses), func(a registry.GuestAddress) bool { return !isServiceAddress(a) })
 	if len(first) == 0 {
 		for card := range w.cards {
 			for _, vlan := range w.vlansOf(card) {
-				first = append(first, registry.GuestAddress{Card: card, VLAN: vlan, IP: w.given})
+				first = append(first, registry.GuestAddress{Card: card, VLAN: vlan, IP: w.serviceAddress})
 			}
 		}
 	}
-	w.addresses = append(first, slices.DeleteFunc(w.addresses, isGiven)...)
+	w.addresses = append(first, slices.DeleteFunc(w.addresses, isServiceAddress)...)
 }
 
-// standsIn reports whether a host is the one that watches a VM whose primary has no backup on a host that is up.
-func standsIn(s *registry.Snapshot, vm, host string) bool {
+// replacesBackupHost reports whether a host tests a VM instead of a backup's host. The first other host that is up does so while no such host has a copy.
+func replacesBackupHost(s *registry.Snapshot, vm, host string) bool {
 	first := ""
 	for _, h := range s.Nodes {
 		if _, up := s.Alive[h.Name]; up && h.Name != s.Claims[vm].Node {
-			if first = cmp.Or(first, h.Name); s.Copies[vm][h.Name].Alive {
+			first = cmp.Or(first, h.Name)
+			if s.Copies[vm][h.Name].Alive {
 				return false
 			}
 		}
@@ -102,12 +123,12 @@ func standsIn(s *registry.Snapshot, vm, host string) bool {
 	return first == host
 }
 
-// addressesOf returns the addresses that a primary has seen its guest use. If it has seen none, those that the agent tells will do.
+// addressesOf returns the addresses that a primary has seen its guest use. If it has seen none, it uses the first IPv4 address that the agent reports.
 func addressesOf(p Copy) (list []registry.GuestAddress) {
 	for _, a := range p.Status.Addresses[:min(len(p.Status.Addresses), maxAddresses)] {
 		list = append(list, registry.GuestAddress{Card: a.Card, VLAN: a.VLAN, IP: a.IP.WithZone("")})
 	}
-	if ip, err := netip.ParseAddr(p.Status.GuestAddress); len(list) == 0 && err == nil && ip.Is4() { // of an older copy
+	if ip, err := netip.ParseAddr(p.Status.GuestAddress); len(list) == 0 && err == nil && ip.Is4() { // an older copy reports only this address
 		list = append(list, registry.GuestAddress{IP: ip})
 	}
 	if agent := p.Status.Agent; agent != nil && !slices.ContainsFunc(list, func(a registry.GuestAddress) bool { return a.IP.Is4() }) {
@@ -167,21 +188,21 @@ func (w *watch) vlansOf(card int) []uint16 {
 	return list
 }
 
-// askGuest asks for the guest's addresses in one segment. Over the LAN, one that answers at home is enough.
+// askGuest asks for the guest's addresses in one segment. Other hosts ask only for the first address that answers the primary's host.
 func (w *watch) askGuest(q Question) {
-	home, mac := w.primary.Find(client.TestAddress, q.Segment), q.Card.MAC.String()
+	onPrimary, mac := w.primary.Find(client.TestAddress, q.Segment), q.Card.MAC.String()
 	for _, a := range w.addresses {
-		if a.Segment() == q.Segment && (len(home.Answering) == 0 || a.IP == home.Answering[0]) {
+		if a.Segment() == q.Segment && (len(onPrimary.Answering) == 0 || a.IP == onPrimary.Answering[0]) {
 			q.Stations = append(q.Stations, registry.Station{MAC: mac, IP: a.IP})
 		}
 	}
 	if len(q.Stations) == 0 {
 		return
 	}
-	w.ask(client.TestAddress, q, w.guestPause(), home.Passes())
+	w.ask(client.TestAddress, q, w.guestPause(), onPrimary.Passes())
 	w.ask(client.TestPing, q, askEvery, w.primary.Find(client.TestPing, q.Segment).Passes())
 	if q.Local {
-		w.findRivals(q)
+		w.findDuplicates(q)
 	}
 }
 
@@ -193,26 +214,26 @@ func (w *watch) guestPause() time.Duration {
 	return askEvery
 }
 
-// askPort connects to the service port, which only IPv4 has.
+// askPort connects to the service port, which is checked only over IPv4.
 func (w *watch) askPort() {
-	given := w.given
-	if !given.Is4() {
-		given = netip.Addr{}
+	serviceAddress := w.serviceAddress
+	if !serviceAddress.Is4() {
+		serviceAddress = netip.Addr{}
 	}
-	q := w.serviceQuestion(given)
+	q := w.serviceQuestion(serviceAddress)
 	q.Port = w.vm.Spec.Service
 	w.ask(client.TestPort, q, w.guestPause(), w.primary.Find(client.TestPort, q.Segment).Passes())
 }
 
-// serviceQuestion is addressed to where clients find the guest: at the given address, or else at one of the first card that answers.
-func (w *watch) serviceQuestion(given netip.Addr) Question {
+// serviceQuestion returns a question to where clients find the guest: the given address, or else an address of the first card that answers.
+func (w *watch) serviceQuestion(serviceAddress netip.Addr) Question {
 	q := Question{VM: w.vm.Name, Local: w.here.Primary}
 	last, _ := netip.ParseAddr(observe.GuestOf(w.records, w.vm.Name, w.self))
-	ip, best := cmp.Or(given, last), -1
+	ip, best := cmp.Or(serviceAddress, last), -1
 	for _, a := range w.addresses {
 		eligible := a.Card == 0 && a.IP.Is4() && a.IP.IsGlobalUnicast()
-		if given.IsValid() {
-			eligible = a.IP == given
+		if serviceAddress.IsValid() {
+			eligible = a.IP == serviceAddress
 		}
 		rank := 0
 		if slices.Contains(w.own.Find(client.TestAddress, a.Segment()).Answering, a.IP) || slices.Contains(w.primary.Find(client.TestAddress, a.Segment()).Answering, a.IP) {
@@ -255,10 +276,10 @@ func (w *watch) ask(test client.Test, q Question, pause time.Duration, contrast 
 	f.Test, f.Card, f.VLAN = test, q.Segment.Card, q.Segment.VLAN
 	if test == client.TestPort || test == client.TestAddress {
 		usable := f.Result != client.Ignored || f.Refused
-		w.addServiceTest(f, ServiceTest{Usable: usable, Fails: s.fails(), Passed: s.passed, Patience: askEvery + 2*AskTime}, s.run, s.boot)
+		w.addServiceTest(f, ServiceTest{Usable: usable, Fails: s.fails(), Passed: s.passed, MaxAge: askEvery + 2*AskTime}, s.interruption, s.boot)
 	}
 	if test == client.TestPort {
-		w.rate(&s.boot.streak, vmspec.PortCheck, 2, &f)
+		w.markOverdue(&s.boot.streak, vmspec.PortCheck, 2, &f)
 	}
 	switch {
 	case !f.Passes():

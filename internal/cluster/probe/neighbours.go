@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// maxAsked is how many neighbours are asked once the usual one is silent.
+	// maxAsked is how many neighbours are asked once the usual neighbour is silent.
 	maxAsked = 4
 	// maxOverheard and maxLANs bound what is learned from the frames of others.
 	maxOverheard, maxLANs = 8, 1024
@@ -29,7 +29,7 @@ type ARP struct {
 	LAN       LAN
 	From      registry.Station
 	Device    string // the port
-	Uplink    bool   // it leads to the switch, not to a guest or a container
+	Uplink    bool   // the port leads to the switch, not to a guest or a container
 	Broadcast bool
 }
 
@@ -42,13 +42,15 @@ type listener struct {
 
 // Overhear learns neighbours, and notices machines that use a guest's address.
 func (p *Prober) Overhear(a ARP, now time.Time) {
-	if r := p.rivals[lanAddress{a.LAN, a.From.IP}]; r != nil {
+	if r := p.addressWatches[lanAddress{a.LAN, a.From.IP}]; r != nil {
 		r.overhear(a, now)
 	}
-	if r := p.rivals[lanAddress{LAN{}, a.From.IP}]; r != nil && a.Uplink && a.LAN.VLAN == 0 { // a bridge may be the uplink of a routed card
+	if r := p.addressWatches[lanAddress{LAN{}, a.From.IP}]; r != nil && a.Uplink && a.LAN.VLAN == 0 { // a bridge may be the uplink of a routed card
 		r.overhear(a, now)
 	}
-	if !a.Uplink || !a.From.IP.IsGlobalUnicast() || p.lans[a.LAN] == nil && len(p.lans) >= maxLANs || p.isOurs(a.From) {
+	thirdParty := a.Uplink && a.From.IP.IsGlobalUnicast() && !p.isOurs(a.From)
+	hasRoom := p.lans[a.LAN] != nil || len(p.lans) < maxLANs
+	if !thirdParty || !hasRoom {
 		return
 	}
 	l := p.listener(a.LAN)
@@ -66,7 +68,7 @@ func (p *Prober) listener(lan LAN) *listener {
 	return p.lans[lan]
 }
 
-// isOurs reports whether a station is a server of the cluster or one of its guests. Those are no third party.
+// isOurs reports whether a station is a server of the cluster or one of its guests. Such a station is no third party.
 func (p *Prober) isOurs(station registry.Station) bool {
 	if p.records == nil {
 		return true
@@ -100,7 +102,8 @@ func (w *watch) askNeighbours(q Question) {
 		pause = idleEvery
 	}
 	ask := func(test client.Test, contrast bool) {
-		if q.Stations = w.neighbours(q, w.seriesOf(test, q)); len(q.Stations) > 0 {
+		q.Stations = w.neighbours(q, w.seriesOf(test, q))
+		if len(q.Stations) > 0 {
 			w.ask(test, q, pause, contrast)
 		}
 	}
@@ -120,7 +123,7 @@ func (w *watch) askNeighbours(q Question) {
 	}
 }
 
-// neighbours chooses whom to ask: the one that has answered last time, or else first those that answer other hosts.
+// neighbours chooses whom to ask. That is the neighbour that has answered last time. If it is silent, those that answer other hosts come first.
 func (w *watch) neighbours(q Question, s *series) (list []registry.Station) {
 	if s.missed == 0 && len(s.answering) > 0 && !w.isOurs(s.answering[0]) {
 		return s.answering[:1]
@@ -129,8 +132,9 @@ func (w *watch) neighbours(q Question, s *series) (list []registry.Station) {
 		if w.isOurs(station) { // a server is overheard before it has joined
 			return
 		}
-		guest := func(a registry.GuestAddress) bool { return a.IP == station.IP }
-		if station.IP.Is4() && len(list) < maxAsked && !slices.Contains(list, station) && !slices.ContainsFunc(w.addresses, guest) {
+		isGuest := slices.ContainsFunc(w.addresses, func(a registry.GuestAddress) bool { return a.IP == station.IP })
+		eligible := station.IP.Is4() && !isGuest
+		if eligible && len(list) < maxAsked && !slices.Contains(list, station) {
 			list = append(list, station)
 		}
 	}
@@ -150,7 +154,7 @@ func (w *watch) neighbours(q Question, s *series) (list []registry.Station) {
 	return list
 }
 
-// finding says whether neighbours' broadcasts arrive. All hosts get one at the same moment, so a pass is soon steady.
+// finding says whether neighbours' broadcasts arrive. All hosts get a broadcast at the same moment, so a pass is soon steady.
 func (l *listener) finding(in registry.Segment, now time.Time) registry.Finding {
 	f, steady := registry.Finding{Test: client.TestBroadcasts, Card: in.Card, VLAN: in.VLAN, Result: client.Ignored, At: l.broadcast.UTC()}, askSteady
 	if now.Sub(l.broadcast) < broadcastTime {

@@ -25,16 +25,16 @@ import (
 
 // Prober makes the tests of one host. It is not safe for concurrent use.
 type Prober struct {
-	lanTimeout time.Duration         // for which test frames may be lost
-	copies     map[string]*copyState // by VM
-	series     map[seriesKey]*series
-	checks     map[checkKey]*checkSeries
-	lans       map[LAN]*listener
-	rivals     map[lanAddress]*rivalry
-	guests     []string           // the MAC addresses of all cards
-	guestsOf   *registry.Snapshot // that those were read from
+	lanTimeout     time.Duration         // how long test frames may be lost
+	copies         map[string]*copyState // by VM
+	series         map[seriesKey]*series
+	checks         map[checkKey]*checkSeries
+	lans           map[LAN]*listener
+	addressWatches map[lanAddress]*addressWatch
+	guests         []string           // the MAC addresses of all cards
+	guestsOf       *registry.Snapshot // the records from which guests was read
 
-	// Of the current step.
+	// These are set by each call of Step.
 	self    string
 	records *registry.Snapshot
 	now     time.Time
@@ -45,14 +45,14 @@ type Prober struct {
 // New returns a Prober. lanTimeout is how long test frames may be lost.
 func New(lanTimeout time.Duration) *Prober {
 	return &Prober{lanTimeout: lanTimeout, copies: map[string]*copyState{}, series: map[seriesKey]*series{}, checks: map[checkKey]*checkSeries{},
-		lans: map[LAN]*listener{}, rivals: map[lanAddress]*rivalry{}}
+		lans: map[LAN]*listener{}, addressWatches: map[lanAddress]*addressWatch{}}
 }
 
 // Copy is a copy of a VM on this host.
 type Copy struct {
 	VM, Token          string
 	Primary, Rehearses bool
-	Status             *control.Status // which is hostile input
+	Status             *control.Status // untrusted, because the guest may have taken the copy over
 	Heard              time.Time       // when it gave its Status
 }
 
@@ -64,24 +64,24 @@ type LAN struct {
 
 // Question is a test that is due. Whoever asks it passes the outcome to Note.
 type Question struct {
-	Test     client.Test
-	VM       string
-	Segment  registry.Segment
-	Card     site.Card
-	LAN      LAN
-	Local    bool                // the guest runs on this host
-	Stations []registry.Station  // to ask
-	Port     uint16              // of TestPort
-	Size     int                 // of TestFullSize: the guest's MTU
-	Check    vmspec.ServiceCheck // of TestCheck
-	Secret   string              // of TestCheck: the value of its secret
-	Doubtful bool                // of TestCheck: the records do not show that the address is this guest's alone
+	Test         client.Test
+	VM           string
+	Segment      registry.Segment
+	Card         site.Card
+	LAN          LAN
+	Local        bool                // the guest runs on this host
+	Stations     []registry.Station  // whom to ask
+	Port         uint16              // of TestPort
+	Size         int                 // of TestFullSize: the guest's MTU
+	Check        vmspec.ServiceCheck // of TestCheck
+	Secret       string              // of TestCheck: the value of its secret
+	MayBeOtherVM bool                // of TestCheck: the records do not show that the address is this guest's alone
 
 	series *series
 	checks *checkSeries
 }
 
-// Outcome is what has come of a Question.
+// Outcome is the result of a Question.
 type Outcome struct {
 	Answering       []registry.Station // in the question's order
 	Impossible      bool               // this host has no way to ask
@@ -89,7 +89,7 @@ type Outcome struct {
 	Detail          string             // why a check has failed, or is impossible
 }
 
-// Step returns the evidence of the host self by VM, and the questions that are due.
+// Step returns this host's evidence for each VM, and the questions that are due.
 func (p *Prober) Step(self string, s *registry.Snapshot, copies []Copy, now time.Time) (map[string]registry.Evidence, []Question) {
 	if !now.After(p.now) { // a step is recognized by its time
 		now = p.now.Add(time.Nanosecond)
@@ -103,11 +103,11 @@ func (p *Prober) Step(self string, s *registry.Snapshot, copies []Copy, now time
 	}
 	maps.DeleteFunc(p.series, func(_ seriesKey, s *series) bool { return !s.used.Equal(now) })
 	maps.DeleteFunc(p.checks, func(_ checkKey, s *checkSeries) bool { return !s.used.Equal(now) })
-	maps.DeleteFunc(p.rivals, func(_ lanAddress, r *rivalry) bool { return !r.used.Equal(now) })
+	maps.DeleteFunc(p.addressWatches, func(_ lanAddress, r *addressWatch) bool { return !r.used.Equal(now) })
 	return all, p.due
 }
 
-// Note enters the outcome of a question.
+// Note records the outcome of a question.
 func (p *Prober) Note(q Question, o Outcome, now time.Time) {
 	if q.checks != nil {
 		q.checks.note(q.Check, o, now)
@@ -119,7 +119,8 @@ func (p *Prober) Note(q Question, o Outcome, now time.Time) {
 // Same reports whether two sets of evidence differ only in their times, which change with every test.
 func Same(a, b map[string]registry.Evidence) bool {
 	return maps.EqualFunc(a, b, func(a, b registry.Evidence) bool {
-		return a.Token == b.Token && a.Former == b.Former && a.Owner == b.Owner && slices.Equal(a.Addresses, b.Addresses) &&
+		sameSource := a.Token == b.Token && a.Former == b.Former && a.Owner == b.Owner
+		return sameSource && slices.Equal(a.Addresses, b.Addresses) &&
 			slices.EqualFunc(a.Findings, b.Findings, sameFinding) && slices.EqualFunc(a.More, b.More, sameFinding)
 	})
 }
@@ -130,7 +131,7 @@ func sameFinding(a, b registry.Finding) bool {
 		a.Setting == b.Setting && a.Overdue == b.Overdue && a.Expired == b.Expired && slices.Equal(a.Responders, b.Responders) && slices.Equal(a.Answering, b.Answering)
 }
 
-// OneLine shortens a text that another program may have written.
+// OneLine shortens an untrusted text, and replaces its control characters.
 func OneLine(text string) string {
 	return fmt.Sprintf("%.200s", strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {

@@ -19,13 +19,13 @@ import (
 const (
 	// staleTime is how old the last success of a rehearsal may be: two rounds, and a slow one.
 	staleTime = 15 * time.Second
-	// failTime is the same for one that fails with an error: one round, and some quick retries.
+	// failTime is the same limit for a rehearsal that fails with an error: one round, and some quick retries.
 	failTime = 8 * time.Second
 	// rehearsalSteady outlasts the lease of a host that has died, whose silence would otherwise look like a fault of this one.
 	rehearsalSteady = 4 * time.Second
 	// formerTime is how long the failed rehearsal of a copy that has ended keeps further backups off its host.
 	formerTime = 10 * time.Minute
-	// heardTime is how lately a machine must have answered a test frame to count as running.
+	// heardTime is how recently a machine must have answered a test frame to count as running.
 	heardTime = 5 * time.Second
 )
 
@@ -37,7 +37,7 @@ type copyState struct {
 	seen     time.Time
 }
 
-// rehearsals returns the findings of this host's copies, and of those that have lately ended after a failure.
+// rehearsals returns the findings of this host's copies, and of the copies that have recently ended after a failed rehearsal.
 func (p *Prober) rehearsals(copies []Copy) map[string]registry.Evidence {
 	for _, live := range copies {
 		c := p.copies[live.VM]
@@ -101,7 +101,7 @@ func findingsOf(p Copy, cards []site.Card, lanTimeout time.Duration, now time.Ti
 	return list
 }
 
-// tapTestsOf returns what has come of a copy's test frames on a card, with one of the guest's tags.
+// tapTestsOf returns the results of a copy's test frames on a card, with one of the guest's tags.
 func tapTestsOf(c Copy, card site.Card, vlan uint16) (control.TapTests, bool) {
 	if c.Status != nil && c.Status.Rehearsal != nil {
 		cfg, _ := card.Tap()

@@ -11,7 +11,7 @@ import (
 	"tandem/internal/host/control"
 )
 
-// All machines of the cluster ask a routed guest. It has no neighbours to ask, so only a third machine can show which of two
+// All machines of the cluster ask a routed guest. Its card has no neighbours that could be asked, so only a third machine can show which of two
 // servers is cut off.
 func isRouted(v client.VM) bool {
 	_, routed := vmspec.Route(v.Spec)
@@ -29,26 +29,27 @@ func (w *watch) routedAddresses() (list []registry.GuestAddress) {
 	return list
 }
 
-// mayHave reports false for an address that a routed card would not let the guest use. Nobody may be asked there.
+// mayHave reports false for an address that a routed card would not let the guest use. No test may go to such an address.
 func (w *watch) mayHave(a registry.GuestAddress) bool {
 	cfg, routed := w.cards[a.Card].Route()
 	return !routed || a.VLAN == 0 && cfg.Has(a.IP)
 }
 
-// askRouted asks for the addresses of a routed card. Other hosts ask for those that answer at home, and need an answer at each.
+// askRouted asks for the addresses of a routed card. Other hosts ask for the addresses that answer the primary's host, and need an answer at each.
 func (w *watch) askRouted(card int) {
 	q := Question{VM: w.vm.Name, Segment: registry.Segment{Card: card}, Card: w.cards[card], Local: w.here.Primary}
 	cfg, _ := q.Card.Route()
-	home := w.primary.Find(client.TestAddress, q.Segment)
+	onPrimary := w.primary.Find(client.TestAddress, q.Segment)
 	for i, ip := range cfg.Addresses {
-		if q.Local || slices.Contains(home.Answering, ip) || i == 0 && len(home.Answering) == 0 {
+		byDefault := i == 0 && len(onPrimary.Answering) == 0
+		if q.Local || slices.Contains(onPrimary.Answering, ip) || byDefault {
 			q.Stations = append(q.Stations, registry.Station{IP: ip})
 		}
 	}
 	if len(q.Stations) == 0 { // the primary's host has reported addresses that the card does not have
 		return
 	}
-	w.ask(client.TestAddress, q, w.guestPause(), home.Passes())
+	w.ask(client.TestAddress, q, w.guestPause(), onPrimary.Passes())
 	if w.here.Status != nil {
 		uplink := q
 		uplink.LAN.Bridge, uplink.Stations = cfg.Device(), []registry.Station{{IP: cfg.Addresses[0]}}
@@ -58,25 +59,26 @@ func (w *watch) askRouted(card int) {
 		return
 	}
 	if len(w.records.AgentsOf(w.vm)) == 0 { // a provider's network may answer for the address itself
-		w.findRivals(q)
-		w.findQuestions(q)
+		w.findDuplicates(q)
+		w.testBroadcasts(q)
 	}
-	home = w.own.Find(client.TestAddress, q.Segment)
-	q.Stations = slices.DeleteFunc(slices.Clone(q.Stations), func(s registry.Station) bool { return !slices.Contains(home.Answering, s.IP) })
-	if home.Passes() && slices.ContainsFunc(w.records.Nodes, func(h client.Node) bool { return h.Witness }) {
+	onPrimary = w.own.Find(client.TestAddress, q.Segment)
+	q.Stations = slices.DeleteFunc(slices.Clone(q.Stations), func(s registry.Station) bool { return !slices.Contains(onPrimary.Answering, s.IP) })
+	if onPrimary.Passes() && slices.ContainsFunc(w.records.Nodes, func(h client.Node) bool { return h.Witness }) {
 		w.ask(client.TestWitness, q, w.guestPause(), true)
 	}
 }
 
-// findQuestions finds out whether the other hosts' ARP requests reach the primary. In a cloud's subnet they never do, and
+// testBroadcasts finds out whether the other hosts' ARP requests reach the primary. In a cloud's subnet they never do, and
 // neither would the announcement of a new primary reach anybody.
-func (w *watch) findQuestions(q Question) {
+func (w *watch) testBroadcasts(q Question) {
 	f := registry.Finding{Test: client.TestBroadcasts, Card: q.Segment.Card, Result: client.Pending}
 	switch s := w.seriesOf(client.TestBroadcasts, q); {
 	case slices.ContainsFunc(w.here.Status.Arrivals, func(a control.Arrival) bool { return a.Asked }):
 		f.Result, f.At, f.Steady = client.Passed, w.here.Heard.UTC(), true
 	case len(w.others) > 0:
-		if s.used = w.now; s.lasted(f.Result, w.now) >= askSteady {
+		s.used = w.now
+		if s.lasted(f.Result, w.now) >= askSteady {
 			f.Result, f.Steady = client.Ignored, true
 		}
 	}

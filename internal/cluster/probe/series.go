@@ -18,8 +18,8 @@ const (
 	askSteady = 12 * time.Second
 )
 
-// seriesKey identifies a series. Those about a guest end with its primary, because it has to answer again after a move.
-// Those about a LAN are shared by all VMs on it.
+// seriesKey identifies a series. A series about a guest ends with its primary, because the guest has to answer again after a move.
+// A series about a LAN is shared by all VMs on that LAN.
 type seriesKey struct {
 	test      client.Test
 	vm, owner string
@@ -28,35 +28,36 @@ type seriesKey struct {
 	number    int // the port or the size
 }
 
-// series is one question that is asked again and again.
+// series holds the results of one question that is repeated.
 type series struct {
 	steadiness
-	boot      boot // it is followed only for questions to the guest
-	last      Outcome
-	answering []registry.Station // when it last passed
-	passed    time.Time
-	run       run
-	missed    int  // in a row
-	refused   bool // the last of those
-	confirmed int  // outcomes since the result has changed, or a related test has begun to pass
-	passing   int  // related tests; see watch.ask
+	boot         boot // it is followed only for questions to the guest
+	last         Outcome
+	answering    []registry.Station // when it last passed
+	passed       time.Time
+	interruption interruption
+	missed       int  // in a row
+	refused      bool // the last missed question was refused
+	confirmed    int  // outcomes since the result has changed, or a related test has begun to pass
+	passing      int  // how many related tests pass; see watch.ask
 
 	asked, used time.Time
 	running     bool
 }
 
-// note enters an outcome. It matters at which addresses a guest answers, but one neighbour is as good as another.
+// note records an outcome. It matters at which addresses a guest answers, but one neighbour is as good as another.
 func (s *series) note(o Outcome, ofGuest bool, now time.Time) {
 	s.running, s.last = false, o
 	s.boot.streak.note(len(o.Answering) == 0 && !o.Impossible, now)
-	if s.confirmed++; len(o.Answering) == 0 {
+	s.confirmed++
+	if len(o.Answering) == 0 {
 		s.missed, s.refused = s.missed+1, o.Refused
 		return
 	}
 	if ofGuest && !slices.Equal(o.Answering, s.answering) {
 		s.since = now
 	}
-	s.run.pass(s.passed, s.fails(), now)
+	s.interruption.pass(s.passed, s.fails(), now)
 	s.missed, s.passed, s.answering = 0, now, o.Answering
 	s.boot.proven = true
 }
@@ -64,7 +65,7 @@ func (s *series) note(o Outcome, ofGuest bool, now time.Time) {
 // fails reports whether the last question was refused, or the last two were missed.
 func (s *series) fails() bool { return s.missed > 1 || s.missed == 1 && s.refused }
 
-// finding sums the series up. One question that is missed says more about the question than about the other end.
+// finding sums the series up. A single missed question does not count, because a packet may have been lost.
 // before says whether the test has passed before this series.
 func (s *series) finding(before bool, now time.Time) registry.Finding {
 	f := registry.Finding{Result: client.Pending, At: s.passed.UTC(), Routed: s.last.Routed}
@@ -99,7 +100,7 @@ type steadiness struct {
 	since  time.Time
 }
 
-// lasted notes the current result, and returns since when it has been the same.
+// lasted notes the current result, and returns for how long it has been the same.
 func (s *steadiness) lasted(r client.Result, now time.Time) time.Duration {
 	if r != s.result {
 		s.result, s.since = r, now

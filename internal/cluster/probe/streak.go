@@ -15,8 +15,8 @@ import (
 // OverdueTime is how long a check must fail without a break before the guest may be reset for it.
 const OverdueTime = time.Minute
 
-// streak is an unbroken run of failures that are the guest's own. It is only in memory, because failures
-// that a daemon has not seen itself are not fresh.
+// streak is an unbroken run of failures that are the guest's own fault. It decides whether a guest may be rebooted (judge/restart.go).
+// It is only in memory, so a daemon never reboots a guest for failures that it has not seen itself.
 type streak struct {
 	count       int
 	first, last time.Time
@@ -34,14 +34,16 @@ func (s *streak) note(failed bool, now time.Time) {
 	s.count, s.last = s.count+1, now
 }
 
-// rate ends the streak of a check if its failures don't count, and otherwise tells in f how long it has lasted.
-func (w *watch) rate(s *streak, check string, failures int, f *registry.Finding) {
+// markOverdue sets f.Overdue and f.Expired from the streak of a check. The streak starts again if the failures may not be the guest's fault,
+// because the primary has held the guest up or the check is muted.
+func (w *watch) markOverdue(s *streak, check string, failures int, f *registry.Finding) {
 	if !w.here.Primary {
 		return
 	}
 	held := heldTime(w.here.Status)
 	slowed := held-s.held > max(w.now.Sub(s.first), OverdueTime)/2
-	if s.count == 0 || slowed || w.isHeldUp() || w.records.Noted.Silences(condition.CheckFailing, w.vm.Name, check, w.now) {
+	excused := slowed || w.isHeldUp() || w.records.Noted.Silences(condition.CheckFailing, w.vm.Name, check, w.now)
+	if s.count == 0 || excused {
 		*s = streak{held: held}
 	}
 	lasted := s.last.Sub(s.first)

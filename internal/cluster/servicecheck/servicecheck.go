@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package servicecheck puts an operator's question to a service in a guest, and judges the answer.
+// Package servicecheck runs an operator's health check against a service in a guest, and judges the answer.
 //
 // The answer is hostile. Its size and its time are bounded, and no error quotes it, so a check shows nobody what the guest holds.
 // The caller makes all connections, so nothing that the guest answers can lead a check to another machine.
@@ -156,7 +156,7 @@ func askHTTP(conn net.Conn, c vmspec.ServiceCheck) error {
 	return expect(resp.Body, c.Expect)
 }
 
-// askDNS asks for a name's IPv4 addresses, or for its IPv6 ones if one of those is expected.
+// askDNS asks for a name's IPv4 addresses, or for its IPv6 addresses if the check expects one.
 func askDNS(conn net.Conn, c vmspec.ServiceCheck, stream bool) error {
 	name, err := dnsmessage.NewName(strings.TrimSuffix(c.Query, ".") + ".")
 	if err != nil {

@@ -52,7 +52,7 @@ func (l *realLAN) Call(lans []probe.LAN, machines []string, since time.Time) []s
 	return responded
 }
 
-// Ask puts a question to all its stations at once.
+// Ask sends a question to all of its stations at once.
 func (l *realLAN) Ask(ctx context.Context, q probe.Question) (o probe.Outcome) {
 	switch q.Test {
 	case client.TestPort:
@@ -75,7 +75,8 @@ func (l *realLAN) Ask(ctx context.Context, q probe.Question) (o probe.Outcome) {
 	wg.Wait()
 	o.Impossible = true
 	for i, err := range errs {
-		if o.Impossible = o.Impossible && errors.Is(err, lan.ErrNoWay); err == nil {
+		o.Impossible = o.Impossible && errors.Is(err, lan.ErrNoWay)
+		if err == nil {
 			o.Answering = append(o.Answering, q.Stations[i])
 		}
 	}
@@ -103,8 +104,8 @@ func (l *realLAN) request(q probe.Question, to registry.Station) lan.Request {
 	return r
 }
 
-// mayBeGuest reports whether the daemon may connect to an address. The guest says which address it has, and
-// must lead the daemon neither to what listens on this host alone, nor to what a cloud tells its machines.
+// mayBeGuest reports whether the daemon may connect to an address. The guest chooses its address, and must not be able to lead
+// the daemon to a loopback service or to a cloud's link-local metadata service.
 func mayBeGuest(ip netip.Addr) bool { return ip.Is4() && ip.IsGlobalUnicast() }
 
 // connect finds out whether somebody listens at a guest's service port.

@@ -19,15 +19,15 @@ import (
 	"tandem/internal/services/netswitch"
 )
 
-// Why a check is impossible, besides the errors of lan.CheckOwner.
+// These errors make a check impossible, as do the errors of lan.CheckOwner.
 var (
-	errNoCard     = errors.New("the guest has no network card that the hosts can reach")
-	errNotStarted = errors.New("the guest's shell can't start the command")
-	errDoubtful   = errors.New("the guest has not been seen to use that address, or another VM on its switch has")
+	errNoCard       = errors.New("the guest has no network card that the hosts can reach")
+	errNotStarted   = errors.New("the guest's shell can't start the command")
+	errMayBeOtherVM = errors.New("the guest has not been seen to use that address, or another VM on its switch has")
 )
 
-// obstacles are the errors that say nothing about the guest's service. The last ones are this host's own.
-var obstacles = []error{errNoCard, errDoubtful, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, control.ErrCannotExec, errNotStarted,
+// obstacles are the errors that say nothing about the guest's service. The system errors among them are faults of this host.
+var obstacles = []error{errNoCard, errMayBeOtherVM, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, control.ErrCannotExec, errNotStarted,
 	syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS, syscall.EADDRNOTAVAIL, syscall.ENETUNREACH, syscall.EPERM}
 
 var errNoAddress = errors.New("the guest has no address")
@@ -71,8 +71,8 @@ func dialGuest(ctx context.Context, network string, q probe.Question) (net.Conn,
 		return nil, errNoAddress
 	case onSwitch && network == "udp":
 		return nil, servicecheck.ErrNoUDP
-	case onSwitch && q.Doubtful:
-		return nil, errDoubtful
+	case onSwitch && q.MayBeOtherVM:
+		return nil, errMayBeOtherVM
 	case onSwitch:
 		conn, err := netswitch.Reach(ctx, address, to)
 		if err != nil { // clients come the same way

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package evidence makes the tests that package probe asks for on the real network (ask.go), publishes the findings, and
-// stores what they prove (proofs.go). It also repairs what it can on its own host (repair.go).
+// stores what they prove (proofs.go). It also repairs this host's taps (repair.go) and restarts its guests (restart.go).
 package evidence
 
 import (
@@ -40,13 +40,13 @@ type Collector struct {
 	lan    system.LAN
 	opened atomic.Pointer[time.Time]
 
-	// Of Collect.
-	told      map[string]repairEvent // by VM
-	published map[string]registry.Evidence
-	at        time.Time // when that was
-	repaired  time.Time
-	called    time.Time
-	flushes   flushMeter
+	// Only Collect and ReportFlushTime use these.
+	lastEvents map[string]repairEvent // by VM
+	published  map[string]registry.Evidence
+	at         time.Time // when published was collected
+	repaired   time.Time
+	called     time.Time
+	flushes    flushMeter
 
 	mu     sync.Mutex
 	prober *probe.Prober
@@ -55,7 +55,7 @@ type Collector struct {
 // NewCollector connects a Collector to the parts that it uses.
 func NewCollector(lh *local.Host, rc *records.Records, hm *health.Monitor, table *processes.Table) *Collector {
 	return &Collector{local: lh, records: rc, health: hm, table: table, lan: cmp.Or[system.LAN](lh.GuestLAN, &realLAN{table: table}),
-		told: map[string]repairEvent{}, prober: probe.New(lh.LAN.Timeout)}
+		lastEvents: map[string]repairEvent{}, prober: probe.New(lh.LAN.Timeout)}
 }
 
 // Reflect sends the test frames of other machines back, from the moment this one is in a cluster until ctx ends.
@@ -76,7 +76,7 @@ func (ec *Collector) Reflect(ctx context.Context) {
 	serve(ctx)
 }
 
-// Collect starts the tests that are due and hands the findings to the health monitor. It reports whether one has changed.
+// Collect starts the tests that are due and hands the findings to the health monitor. It reports whether a finding has changed.
 func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) {
 	replicas := ec.table.Replicas()
 	var copies []probe.Copy
@@ -96,7 +96,8 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 		})
 	}
 	ec.repair(ctx, replicas, now)
-	if changed = !probe.Same(all, ec.published); changed || !now.Truncate(publishEvery).Equal(ec.at.Truncate(publishEvery)) {
+	changed = !probe.Same(all, ec.published)
+	if changed || !now.Truncate(publishEvery).Equal(ec.at.Truncate(publishEvery)) {
 		ec.published, ec.at = all, now
 	}
 	opened := ec.opened.Load()
@@ -105,7 +106,7 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 	return changed
 }
 
-// ask decrypts the secret of a question, and puts the question.
+// ask decrypts the secret of a question, and asks the question.
 func (ec *Collector) ask(ctx context.Context, q probe.Question) probe.Outcome {
 	if q.Test == client.TestWitness {
 		return ec.askWitness(q)

@@ -21,8 +21,8 @@ type flushMeter struct {
 	means   []float64 // of the last six periods
 }
 
-// ReportFlushTime stores how long this machine's flushes take, when that has doubled for two periods, or halved for all.
-// A period has few flushes, so one alone says little.
+// ReportFlushTime stores how long this machine's flushes take, if that time has doubled for the last two periods, or halved for all six.
+// A period has few flushes, so a single period says little.
 func (ec *Collector) ReportFlushTime(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	const leastChange = 0.002
 	m, period := &ec.flushes, 10*time.Second

@@ -43,16 +43,17 @@ func (ec *Collector) callServers(now time.Time) []string {
 	return ec.lan.Call(lans, others, now.Add(-reflectTime))
 }
 
-// servedElsewhere finds health.Own.Served. ec.mu is held.
+// servedElsewhere lists the VMs that answer from another host while this host has no quorum. The caller holds ec.mu.
 func (ec *Collector) servedElsewhere(now time.Time) (vms []string) {
 	if ec.health.Current() != nil {
 		return nil
 	}
-	answers := func(t probe.ServiceTest) bool { return !t.Check && !t.Fails && now.Sub(t.Passed) <= t.Patience }
+	answers := func(t probe.ServiceTest) bool { return !t.Check && !t.Fails && now.Sub(t.Passed) <= t.MaxAge }
 	for _, v := range ec.records.Last().VMs {
 		own, has := ec.table.ReplicaOf(v.Name)
-		_, routed := vmspec.Route(v.Spec) // such a backup has no test frames that its primary's host could answer
-		if (!has || routed && own.Status.Role == observe.RoleBackup) && slices.ContainsFunc(ec.prober.Service(v.Name), answers) {
+		_, routed := vmspec.Route(v.Spec)
+		lacksTestFrames := !has || routed && own.Status.Role == observe.RoleBackup // which the primary's host would answer
+		if lacksTestFrames && slices.ContainsFunc(ec.prober.Service(v.Name), answers) {
 			vms = append(vms, v.Name)
 		}
 	}

@@ -17,20 +17,20 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// KeepProofs stores what the hosts' findings prove of the VMs that this host answers for.
+// KeepProofs updates the proofs of the running VMs for which this host is the judge's ProofHost.
 func (ec *Collector) KeepProofs(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
-	y := judge.SurveyOf(s, now)
+	survey := judge.SurveyOf(s, now)
 	for _, v := range s.VMs {
-		if y.ProofHost(v.Name) != ec.records.Self() || !v.Power || observe.InstanceOf(s, v).Primary.State != cluster.Running {
+		if survey.ProofHost(v.Name) != ec.records.Self() || !v.Power || observe.InstanceOf(s, v).Primary.State != cluster.Running {
 			continue
 		}
-		if p, changed := y.Remember(v); changed {
+		if p, changed := survey.Remember(v); changed {
 			_ = c.SaveProof(ctx, s, v.Name, &p) // the next turn tries again
 		}
 	}
 }
 
-// NoteConditions stores since when the conditions last, and ends mutes. The first host that can do so does it for all.
+// NoteConditions stores since when the conditions last, and ends mutes. Only the first host that is up and knows conditions does this.
 // downSince says when the outages of VMs have begun, which is earlier than their conditions.
 func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time, downSince map[string]time.Time) error {
 	view := ec.health.View.Load()
@@ -38,12 +38,14 @@ func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *regi
 		_, up := s.Alive[h.Name]
 		return up && h.Release >= client.Release07
 	})
-	if view == nil || view.Revision != s.Revision || first < 0 || s.Nodes[first].Name != ec.records.Self() {
+	responsible := first >= 0 && s.Nodes[first].Name == ec.records.Self()
+	if !responsible || view == nil || view.Revision != s.Revision {
 		return nil
 	}
 	next, changed := s.Noted.Follow(view.Conditions, view.VMs, now)
 	for _, c := range view.All() {
-		if began, down := downSince[c.VM]; down && availability.IsCause(c.Kind) && !condition.IsTransient(c) && began.Before(next.Since[c.ID]) {
+		causesOutage := availability.IsCause(c.Kind) && !condition.IsTransient(c)
+		if began, down := downSince[c.VM]; down && causesOutage && began.Before(next.Since[c.ID]) {
 			next.Since[c.ID], changed = began, true
 		}
 	}

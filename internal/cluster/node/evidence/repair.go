@@ -21,16 +21,23 @@ import (
 	"tandem/internal/host/tap"
 )
 
+// This file repairs the network of this host's copies, and kills a backup that can't be repaired. The planner then makes a new backup.
+//
+// The rule: a copy is killed only if it is a backup by its last status (Replaying), and its tap is gone or its control socket has been
+// silent for silentTime. That costs protection for a while but no service, because the primary continues as after any loss of a backup.
+// The status of a silent copy is old, so that case also needs etcd to work and to name a primary on another host. The rule assumes that
+// the backup does not go live between that status and the kill.
+
 const (
 	repairEvery = time.Second
-	// tellEvery bounds the events about one copy, if another program keeps undoing a repair.
-	tellEvery = time.Minute
-	// muteTime is how long a backup may fail to answer at its control socket before it is replaced.
-	muteTime = 30 * time.Second
+	// eventEvery bounds the events about one copy, if another program keeps undoing a repair.
+	eventEvery = time.Minute
+	// silentTime is how long a backup may fail to answer at its control socket before it is replaced.
+	silentTime = 30 * time.Second
 )
 
-// repair puts back what the taps of this host's copies have lost, and ends a backup that could never take over. The
-// cluster replaces that. The names of devices and bridges come from the VM's record, because a copy is not trusted.
+// repair restores the settings that the taps of this host's copies have lost, and replaces the backups that could never take over.
+// The names of devices and bridges come from the VM's record, because a copy is not trusted.
 func (ec *Collector) repair(ctx context.Context, replicas []processes.Replica, now time.Time) {
 	if now.Sub(ec.repaired) < repairEvery {
 		return
@@ -49,8 +56,9 @@ func (ec *Collector) repair(ctx context.Context, replicas []processes.Replica, n
 		if cfg, routed := vmspec.Route(v.Spec); routed && p.Status.State == control.Replaying && errors.Is(ec.health.Wiring(cfg.Addresses[0]).Trouble, wiring.ErrTapLost) {
 			ec.replace(ctx, p, "its tap device "+cfg.Device()+" was deleted", now)
 		}
-		following := ec.records.Trouble() == nil && v.Primary != nil && v.Primary.Node != ec.records.Self() && p.Status.State == control.Replaying
-		if following && p.Rehearses && now.Sub(p.Heard) > muteTime {
+		primaryElsewhere := ec.records.Trouble() == nil && v.Primary != nil && v.Primary.Node != ec.records.Self()
+		following := primaryElsewhere && p.Status.State == control.Replaying
+		if following && p.Rehearses && now.Sub(p.Heard) > silentTime {
 			ec.replace(ctx, p, "it no longer answers at its control socket", now)
 		}
 	}
@@ -73,15 +81,15 @@ func (ec *Collector) repairTap(ctx context.Context, p processes.Replica, cfg tap
 	lost, err := ec.local.System.RestoreTap(cfg)
 	switch {
 	case err != nil:
-		ec.tell(ctx, p, "trouble", fmt.Sprintf("on %s, %v", ec.records.Self(), err), now)
+		ec.recordEvent(ctx, p, "trouble", fmt.Sprintf("on %s, %v", ec.records.Self(), err), now)
 	case len(lost) > 0:
-		ec.tell(ctx, p, records.KindRepaired, fmt.Sprintf("the tap device %s on %s had lost %s, and has it again", cfg.Name, ec.records.Self(), strings.Join(lost, " and ")), now)
+		ec.recordEvent(ctx, p, records.KindRepaired, fmt.Sprintf("the tap device %s on %s had lost %s, and has it again", cfg.Name, ec.records.Self(), strings.Join(lost, " and ")), now)
 	}
 }
 
 func (ec *Collector) replace(ctx context.Context, p processes.Replica, why string, now time.Time) {
 	if ec.table.Kill(p) == nil {
-		ec.tell(ctx, p, records.KindRepaired, "the backup on "+ec.records.Self()+" is replaced, because "+why, now)
+		ec.recordEvent(ctx, p, records.KindRepaired, "the backup on "+ec.records.Self()+" is replaced, because "+why, now)
 	}
 }
 
@@ -91,11 +99,11 @@ type repairEvent struct {
 	at   time.Time
 }
 
-// tell records an event as soon as etcd takes it. A restart of the network takes etcd away too.
-func (ec *Collector) tell(ctx context.Context, p processes.Replica, kind, text string, now time.Time) {
-	maps.DeleteFunc(ec.told, func(_ string, e repairEvent) bool { return now.Sub(e.at) >= tellEvery })
-	if text != ec.told[p.VM].text {
-		ec.told[p.VM] = repairEvent{text, now}
+// recordEvent records an event as soon as etcd takes it. It may have to wait, because a restart of the network also cuts this host off from etcd.
+func (ec *Collector) recordEvent(ctx context.Context, p processes.Replica, kind, text string, now time.Time) {
+	maps.DeleteFunc(ec.lastEvents, func(_ string, e repairEvent) bool { return now.Sub(e.at) >= eventEvery })
+	if text != ec.lastEvents[p.VM].text {
+		ec.lastEvents[p.VM] = repairEvent{text, now}
 		ec.records.EventSoon(ctx, p.VM, kind, text)
 	}
 }

@@ -17,22 +17,24 @@ import (
 	"tandem/internal/cluster/vmspec"
 )
 
-// RestartGuests reboots and starts the guests of this host for which their operators have asked that. Each restart is counted before it is made.
+// RestartGuests reboots and starts guests as their settings ask. judge/restart.go argues when that is safe. This function adds that
+// only the host with the VM's claim acts, only on a view of the current records, and never during a shutdown of the guest or the cluster.
+// Each restart is counted in etcd before it is made.
 func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) (failed error) {
 	view := ec.health.View.Load()
 	if view == nil || view.Revision != s.Revision || s.Shutdown != nil {
-		return failed
+		return nil
 	}
-	y := judge.SurveyOf(s, now)
+	survey := judge.SurveyOf(s, now)
 	for _, i := range view.VMs {
 		if s.Claims[i.Name].Node != ec.records.Self() {
 			continue
 		}
-		if p, changed := y.GraceOf(&i); changed {
+		if p, changed := survey.GraceOf(&i); changed {
 			failed = errors.Join(failed, c.SaveProof(ctx, s, i.Name, &p))
 			continue
 		}
-		r, due := y.RestartOf(&i)
+		r, due := survey.RestartOf(&i)
 		if !due || r.Reboot && isShuttingDown(ctx, c, i.VM, now) {
 			continue
 		}
@@ -40,7 +42,8 @@ func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *regis
 			failed = errors.Join(failed, err)
 			continue
 		}
-		what, err := "started again", error(nil)
+		var err error
+		what := "started again"
 		if r.Reboot {
 			what, err = "rebooted", ec.reset(i.Name)
 		} else {

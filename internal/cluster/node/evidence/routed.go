@@ -21,7 +21,7 @@ import (
 func (l *realLAN) askRouted(ctx context.Context, q probe.Question, cfg route.Config) (o probe.Outcome) {
 	network, _ := route.Survey() // without it, the probes have the usual size
 	if q.Test == client.TestUnique {
-		return l.askRivals(ctx, q, network)
+		return l.askForDuplicates(ctx, q, network)
 	}
 	size := network.MTUFor(cfg)
 	if q.Local {
@@ -42,18 +42,20 @@ func (l *realLAN) askRouted(ctx context.Context, q probe.Question, cfg route.Con
 	for i, err := range errs {
 		_, onLink := network.Uplink(q.Stations[i].IP)
 		o.Routed = o.Routed || !q.Local && !onLink
-		if missed = missed || errors.Is(err, route.ErrSilent); err == nil {
+		missed = missed || errors.Is(err, route.ErrSilent)
+		if err == nil {
 			o.Answering = append(o.Answering, q.Stations[i])
 		}
 	}
-	if o.Impossible = !missed && len(o.Answering) == 0; missed && !q.Local {
+	o.Impossible = !missed && len(o.Answering) == 0
+	if missed && !q.Local {
 		o.Answering = nil
 	}
 	return o
 }
 
-// askRivals asks the LAN for the addresses that are in one of this server's subnets. The answers are only overheard.
-func (l *realLAN) askRivals(ctx context.Context, q probe.Question, network route.Network) (o probe.Outcome) {
+// askForDuplicates asks the LAN for the addresses that are in one of this server's subnets. The answers are only overheard.
+func (l *realLAN) askForDuplicates(ctx context.Context, q probe.Question, network route.Network) (o probe.Outcome) {
 	port := l.port.Load()
 	o.Impossible = true
 	for _, station := range q.Stations {
@@ -65,10 +67,10 @@ func (l *realLAN) askRivals(ctx context.Context, q probe.Question, network route
 	return o
 }
 
-// dialRouted connects to a routed guest. Its address is the operator's word, so a connection may pass routers.
+// dialRouted connects to a routed guest. The operator, not the guest, has chosen its address, so a connection may pass routers.
 func dialRouted(ctx context.Context, network string, cfg route.Config, to netip.AddrPort) (net.Conn, error) {
 	if !cfg.Has(to.Addr()) {
-		return nil, errDoubtful
+		return nil, errMayBeOtherVM
 	}
 	if route.IsOwn(to.Addr()) {
 		return nil, lan.ErrOtherMachine
@@ -77,7 +79,7 @@ func dialRouted(ctx context.Context, network string, cfg route.Config, to netip.
 }
 
 // askUplink finds out whether any machine answers ARP on the uplink of a routed address. The check of that uplink sends the
-// requests, but is content with a carrier where nothing has ever answered.
+// requests, but passes on a carrier alone where nothing has ever answered.
 func (ec *Collector) askUplink(q probe.Question) probe.Outcome {
 	switch answered, watched := ec.health.UplinkAnswered(q.Stations[0].IP); {
 	case !watched || !q.Stations[0].IP.Is4():

@@ -12,7 +12,7 @@ import (
 	"tandem/internal/host/control"
 )
 
-// confirmedTime is the longest time between two probes of a witness, with one that is lost.
+// confirmedTime is the longest time between two probes of a witness, if one probe is lost.
 const confirmedTime = 10 * time.Second
 
 // askWitness finds out whether a witness reaches a routed guest. A witness publishes no evidence, but like every machine it

@@ -21,14 +21,14 @@ import (
 const maxPart = 4 << 20
 
 // BackUp returns the records of some VMs by name, each as parts of compressed JSON.
-func (k *Recorder) BackUp(ctx context.Context, vms []client.VM) (map[string][][]byte, error) {
-	c, err := k.Records.Connected()
+func (rec *Recorder) BackUp(ctx context.Context, vms []client.VM) (map[string][][]byte, error) {
+	c, err := rec.Records.Connected()
 	if err != nil {
 		return nil, err
 	}
 	const recent = 2 * 24 * time.Hour // it covers what the servers have not stored yet
-	present := k.Present()
-	newest, err := k.Read(ctx, vms, present.Add(-recent), present)
+	present := rec.Present()
+	newest, err := rec.Read(ctx, vms, present.Add(-recent), present)
 	if err != nil {
 		return nil, err
 	}
@@ -71,8 +71,8 @@ func unpack(part []byte) (days []availability.Day, _ error) {
 }
 
 // Restore paints a part of a cluster backup onto a VM's record. Doing that twice changes nothing.
-func (k *Recorder) Restore(ctx context.Context, vm string, q client.OutagesRequest) (any, error) {
-	c, _, _, err := k.Records.LoadVM(ctx, vm)
+func (rec *Recorder) Restore(ctx context.Context, vm string, q client.OutagesRequest) (any, error) {
+	c, _, _, err := rec.Records.LoadVM(ctx, vm)
 	if err != nil {
 		return nil, err
 	}

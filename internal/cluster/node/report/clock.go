@@ -16,17 +16,17 @@ import (
 
 const (
 	compareEvery = time.Minute
-	// askTime is how long another daemon may take to tell its time, or its account.
+	// askTime is how long another daemon may take to send its time, or its account.
 	askTime = 2 * time.Second
-	// agreeing is how far a machine's clock may be from the others' and still count as right.
-	agreeing = time.Second
+	// clockTolerance is how far a machine's clock may be from the others' and still count as right.
+	clockTolerance = time.Second
 )
 
-// clock is the time of the record. It runs with the monotonic clock, and is set to what most machines of the cluster
-// believe. So a step of one machine's clock neither makes an outage nor hides one.
+// clock is the time of the record. It runs with the monotonic clock, and is set to the median of the clocks of the
+// cluster's machines. So a step of one machine's clock neither makes an outage nor hides one.
 type clock struct {
 	began    time.Time
-	offset   atomic.Int64 // a time.Duration, from this machine's clock as it was at began
+	offset   atomic.Int64 // a time.Duration that is added to this machine's clock as it was at began
 	compared atomic.Bool
 
 	next time.Time // only CompareClocks uses it
@@ -46,7 +46,7 @@ func (c *clock) of(t time.Time) availability.Millis {
 	return availability.MillisOf(c.time().Add(-time.Since(t)))
 }
 
-// set takes how far this machine's clock and those of others are ahead of this one.
+// set moves the record's clock to the median. Its arguments say how far this machine's wall clock and the other machines' clocks are ahead of it.
 func (c *clock) set(own time.Duration, others []time.Duration) {
 	all := append(slices.Clone(others), own)
 	if len(all)%2 == 0 { // of two that disagree, the one that has not jumped is right
@@ -54,40 +54,40 @@ func (c *clock) set(own time.Duration, others []time.Duration) {
 	}
 	slices.Sort(all)
 	median := all[len(all)/2]
-	if (own - median).Abs() < agreeing {
+	if (own - median).Abs() < clockTolerance {
 		median = own
 	}
 	c.offset.Add(int64(median))
 }
 
 // KnowsTime reports whether the record's clock has been compared with those of the other machines.
-func (k *Recorder) KnowsTime() bool { return k.clock.compared.Load() }
+func (rec *Recorder) KnowsTime() bool { return rec.clock.compared.Load() }
 
 // WallClock answers another daemon's question for this machine's time.
-func (k *Recorder) WallClock(context.Context) (time.Time, error) { return time.Now(), nil }
+func (rec *Recorder) WallClock(context.Context) (time.Time, error) { return time.Now(), nil }
 
 // CompareClocks sets the record's clock when that is due. It stays as it is while none of the other machines answers.
-func (k *Recorder) CompareClocks(ctx context.Context, s *registry.Snapshot) {
-	if time.Now().Before(k.clock.next) {
+func (rec *Recorder) CompareClocks(ctx context.Context, s *registry.Snapshot) {
+	if time.Now().Before(rec.clock.next) {
 		return
 	}
-	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(h client.Node) bool { return h.Name == k.Records.Self() || h.Release < client.Release08 })
-	ahead := askAll(ctx, k, others, "clock", func(t time.Time) time.Duration { return t.Sub(k.clock.time()) })
+	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(h client.Node) bool { return h.Name == rec.Records.Self() || h.Release < client.Release08 })
+	ahead := askAll(ctx, rec, others, "clock", func(t time.Time) time.Duration { return t.Sub(rec.clock.time()) })
 	if len(ahead) > 0 || len(others) == 0 {
-		k.clock.set(time.Now().Round(0).Sub(k.clock.time()), ahead)
+		rec.clock.set(time.Now().Round(0).Sub(rec.clock.time()), ahead)
 	}
-	k.clock.next = time.Now().Add(compareEvery)
-	k.clock.compared.Store(true)
+	rec.clock.next = time.Now().Add(compareEvery)
+	rec.clock.compared.Store(true)
 }
 
-// askAll asks some machines at once, and converts each answer as it arrives. It leaves out those that give none.
-func askAll[A, T any](ctx context.Context, k *Recorder, machines []client.Node, path string, convert func(A) T) (list []T) {
+// askAll asks some machines at once, and converts each answer as it arrives. It leaves out the machines that do not answer.
+func askAll[A, T any](ctx context.Context, rec *Recorder, machines []client.Node, path string, convert func(A) T) (list []T) {
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, h := range machines {
 		asking.Go(func() {
 			var answer A
-			if h.Join == "" || k.Peers.AskPeer(ctx, h, askTime, "GET", path, nil, &answer) != nil {
+			if h.Join == "" || rec.Peers.AskPeer(ctx, h, askTime, "GET", path, nil, &answer) != nil {
 				return
 			}
 			mu.Lock()

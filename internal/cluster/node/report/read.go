@@ -3,7 +3,6 @@
 package report
 
 import (
-	"cmp"
 	"context"
 	"net/url"
 	"slices"
@@ -16,35 +15,37 @@ import (
 )
 
 const (
-	// lateness is how far behind the present a report ends, so that every server has looked since.
+	// lateness is how far behind the present a report ends, so that every server has observed the VMs since then.
 	lateness = 4 * time.Second
 	maxDays  = 366 // of one report
 )
 
 // Unstored answers another daemon's question for what this server has not stored yet, by VM.
-func (k *Recorder) Unstored(context.Context) (map[string]track, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (rec *Recorder) Unstored(context.Context) (map[string]track, error) {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
 	all := map[string]track{}
-	for vm, t := range k.tracks {
+	for vm, t := range rec.tracks {
 		all[vm] = *t
 	}
 	return all, nil
 }
 
 // Present is the time up to which the record is complete, in this machine's time zone.
-func (k *Recorder) Present() time.Time { return k.clock.time().Add(-lateness).Truncate(time.Second) }
+func (rec *Recorder) Present() time.Time {
+	return rec.clock.time().Add(-lateness).Truncate(time.Second)
+}
 
 // Read returns a period of the records of some VMs, with what the servers have not stored yet.
-func (k *Recorder) Read(ctx context.Context, vms []client.VM, from, to time.Time) ([]availability.Record, error) {
-	c, err := k.Records.Connected()
+func (rec *Recorder) Read(ctx context.Context, vms []client.VM, from, to time.Time) ([]availability.Record, error) {
+	c, err := rec.Records.Connected()
 	if err != nil {
 		return nil, err
 	}
 	// The servers are asked first. What they store and forget meanwhile is then in etcd.
-	own, _ := k.Unstored(ctx)
-	servers := slices.DeleteFunc(k.Records.PeersUp(k.Records.Newest()), func(h client.Node) bool { return h.Release < client.Release08 })
-	unstored := append(askAll(ctx, k, servers, "availability", func(all map[string]track) map[string]track { return all }), own)
+	own, _ := rec.Unstored(ctx)
+	servers := slices.DeleteFunc(rec.Records.PeersUp(rec.Records.Newest()), func(h client.Node) bool { return h.Release < client.Release08 })
+	unstored := append(askAll(ctx, rec, servers, "availability", func(all map[string]track) map[string]track { return all }), own)
 	var list []availability.Record
 	for _, v := range vms {
 		first, days, err := c.Days(ctx, v.Name, availability.MillisOf(from), availability.MillisOf(to))
@@ -63,23 +64,24 @@ func (k *Recorder) Read(ctx context.Context, vms []client.VM, from, to time.Time
 }
 
 // Report answers GET /v1/report. A token that is limited to some VMs gets only those.
-func (k *Recorder) Report(ctx context.Context, query url.Values) (client.Report, error) {
-	present, scope, name := k.Present(), api.Who(ctx).Scope, query.Get("vm")
+func (rec *Recorder) Report(ctx context.Context, query url.Values) (client.Report, error) {
+	present, scope, name := rec.Present(), api.Who(ctx).Scope, query.Get("vm")
 	from, to, err := periodOf(query.Get("month"), query.Get("days"), present)
 	if err != nil {
 		return client.Report{}, err
 	}
-	_, s, err := k.Records.Load(ctx)
+	_, s, err := rec.Records.Load(ctx)
 	if err != nil {
 		return client.Report{}, err
 	}
 	vms := slices.DeleteFunc(slices.Clone(s.VMs), func(v client.VM) bool {
-		return v.Deleted || s.Template(v) && name == "" || !scope.HasVM(v.Name) || v.Name != cmp.Or(name, v.Name)
+		wanted := v.Name == name || name == "" && !s.Template(v)
+		return v.Deleted || !wanted || !scope.HasVM(v.Name)
 	})
 	if name != "" && len(vms) == 0 {
 		return client.Report{}, api.NotFound("VM", name)
 	}
-	list, err := k.Read(ctx, vms, from, to)
+	list, err := rec.Read(ctx, vms, from, to)
 	r := client.Report{From: from, To: to, VMs: []client.Availability{}}
 	for i, record := range list {
 		r.VMs = append(r.VMs, record.Report(vms[i].Name, from, to, to.Equal(present)))
@@ -115,7 +117,8 @@ func periodOf(month, days string, present time.Time) (from, to time.Time, err er
 	if from.After(present) {
 		return from, to, api.Refuse("the month %s has not begun: give %s or an earlier one", from.Format(layout), present.Format(layout))
 	}
-	if to = availability.DayBegins(from.Year(), from.Month()+1, 1, from.Location()); to.After(present) {
+	to = availability.DayBegins(from.Year(), from.Month()+1, 1, from.Location())
+	if to.After(present) {
 		to = present
 	}
 	return from, to, nil

@@ -40,82 +40,84 @@ type Recorder struct {
 	clock clock
 	path  string // of the journal
 
-	mu      sync.Mutex
-	tracks  map[string]*track   // by VM
-	looked  availability.Millis // when all of them were last brought up to date
-	unsaved bool                // the journal lacks a change
-	news    time.Time           // since when etcd lacks one; zero if it lacks none
+	mu            sync.Mutex
+	tracks        map[string]*track   // by VM
+	observedUntil availability.Millis // when all tracks were last brought up to date
+	unsaved       bool                // the journal lacks a change
+	unstoredSince time.Time           // since when etcd lacks a change; zero if it lacks none
 
 	stored time.Time // only Store uses it
 }
 
 // NewRecorder connects a Recorder to the parts that it uses, and reads what an earlier daemon has left.
 func NewRecorder(p Parts) *Recorder {
-	k := &Recorder{Parts: p, path: filepath.Join(p.Local.State, journalFile), clock: clock{began: time.Now()}}
-	k.tracks = loadJournal(k.path)
-	if len(k.tracks) > 0 {
-		k.news = time.Now()
+	rec := &Recorder{Parts: p, path: filepath.Join(p.Local.State, journalFile), clock: clock{began: time.Now()}}
+	rec.tracks = loadJournal(rec.path)
+	if len(rec.tracks) > 0 {
+		rec.unstoredSince = time.Now()
 	}
-	return k
+	return rec
 }
 
-// Observe notes how each VM is now. It needs no etcd, because a pair keeps serving without it.
-func (k *Recorder) Observe(context.Context) {
-	view := k.Health.View.Load()
-	if view == nil || !k.KnowsTime() {
+// Observe notes the present state of each VM. It needs no etcd, because a pair keeps serving without it.
+func (rec *Recorder) Observe(context.Context) {
+	view := rec.Health.View.Load()
+	if view == nil || !rec.KnowsTime() {
 		return
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	current, now, exists := k.Health.Current() != nil, k.clock.now(), map[string]bool{}
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	current, now, exists := rec.Health.Current() != nil, rec.clock.now(), map[string]bool{}
 	for at := range view.VMs {
 		i := &view.VMs[at]
 		exists[i.Name] = true
-		t := k.trackOf(i.VM)
-		own, here := k.Table.ReplicaOf(i.Name)
-		tests := t.sum(k.Evidence.Service(i.Name), &k.clock)
-		tests.Local, tests.CutOff = own.Status.Role == observe.RolePrimary, k.clock.of(k.Health.CutOffSince(i.Spec))
+		t := rec.trackOf(i.VM)
+		own, here := rec.Table.ReplicaOf(i.Name)
+		tests := t.sum(rec.Evidence.Service(i.Name), &rec.clock)
+		tests.Local, tests.CutOff = own.Status.Role == observe.RolePrimary, rec.clock.of(rec.Health.CutOffSince(i.Spec))
 		s := availability.Sight(i, current, tests, now)
 		if !t.hasBegun() && s.State != client.StateServed && i.GuestAnswers.Doubt != client.DoubtUnasked {
 			continue
 		}
-		s.Boot = k.Records.Newest().States[i.Name].Epoch
+		s.Boot = rec.Records.Newest().States[i.Name].Epoch
 		if here && own.Status.State != control.Protected && own.Status.State != control.Replaying {
 			s.Protected = false // the status may not know yet
 		}
 		if t.Note(s, now) {
-			k.changed()
+			rec.changed()
 		}
 	}
-	maps.DeleteFunc(k.tracks, func(vm string, _ *track) bool { return !exists[vm] })
-	k.looked = now
+	maps.DeleteFunc(rec.tracks, func(vm string, _ *track) bool { return !exists[vm] })
+	rec.observedUntil = now
 }
 
-// trackOf and changed are called with k.mu held.
-func (k *Recorder) trackOf(v client.VM) *track {
-	if t := k.tracks[v.Name]; t == nil || !t.Made.Equal(v.Made) {
-		k.tracks[v.Name] = &track{Made: v.Made}
+// trackOf and changed are called with rec.mu held.
+func (rec *Recorder) trackOf(v client.VM) *track {
+	if t := rec.tracks[v.Name]; t == nil || !t.Made.Equal(v.Made) {
+		rec.tracks[v.Name] = &track{Made: v.Made}
 	}
-	return k.tracks[v.Name]
+	return rec.tracks[v.Name]
 }
 
-func (k *Recorder) changed() {
-	if k.unsaved = true; k.news.IsZero() {
-		k.news = time.Now()
+func (rec *Recorder) changed() {
+	rec.unsaved = true
+	if rec.unstoredSince.IsZero() {
+		rec.unstoredSince = time.Now()
 	}
 }
 
 // NoteEvent takes the pauses of a VM, and the requests to shut it down, from the events that this host records.
-func (k *Recorder) NoteEvent(vm string, e client.Event) {
-	v, exists := k.Records.Newest().VM(vm)
+func (rec *Recorder) NoteEvent(vm string, e client.Event) {
+	v, exists := rec.Records.Newest().VM(vm)
 	kind := pauseOf(e)
 	if !exists || kind == "" && e.Cause != records.CauseShutdown {
 		return
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	t, at := k.trackOf(v), k.clock.of(e.Time)
-	if k.changed(); kind == "" {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	t, at := rec.trackOf(v), rec.clock.of(e.Time)
+	rec.changed()
+	if kind == "" {
 		t.Stopping = at
 		return
 	}
@@ -135,12 +137,12 @@ func pauseOf(e client.Event) client.PauseKind {
 	return ""
 }
 
-// DownSince returns when the outages have begun that last, by VM.
-func (k *Recorder) DownSince() map[string]time.Time {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+// DownSince returns when each ongoing outage began, by VM.
+func (rec *Recorder) DownSince() map[string]time.Time {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
 	since := map[string]time.Time{}
-	for vm, t := range k.tracks {
+	for vm, t := range rec.tracks {
 		if t.DownSince != 0 {
 			since[vm] = t.DownSince.In(time.UTC)
 		}

@@ -32,9 +32,9 @@ func TestClockStep(t *testing.T) {
 		"all clocks are corrected":         {-hour, []time.Duration{-hour, -hour}, -hour},
 		"the only machine is corrected":    {hour, nil, hour},
 	} {
-		var k clock
-		if k.set(c.own, c.others); time.Duration(k.offset.Load()) != c.want {
-			t.Errorf("%s: the clock has moved by %v, and should have by %v", name, time.Duration(k.offset.Load()), c.want)
+		var rec clock
+		if rec.set(c.own, c.others); time.Duration(rec.offset.Load()) != c.want {
+			t.Errorf("%s: the clock has moved by %v, and should have by %v", name, time.Duration(rec.offset.Load()), c.want)
 		}
 	}
 }
@@ -42,15 +42,15 @@ func TestClockStep(t *testing.T) {
 // A journal continues until its server last looked, although it was written only at the last change. A damaged one is ignored.
 func TestJournal(t *testing.T) {
 	parts := Parts{Local: &local.Host{Options: local.Options{State: t.TempDir()}}}
-	k := NewRecorder(parts)
-	began := k.clock.now()
+	rec := NewRecorder(parts)
+	began := rec.clock.now()
 	look := func(seconds availability.Millis) {
-		k.looked = began + seconds*availability.Second
-		s := availability.Sighting{State: client.StateServed, Tests: availability.Tests{Patience: availability.OneDay}}
-		if k.trackOf(client.VM{Name: "db"}).Note(s, k.looked) {
-			k.changed()
+		rec.observedUntil = began + seconds*availability.Second
+		s := availability.Sighting{State: client.StateServed, Tests: availability.Tests{MaxAge: availability.OneDay}}
+		if rec.trackOf(client.VM{Name: "db"}).Note(s, rec.observedUntil) {
+			rec.changed()
 		}
-		if err := k.KeepJournal(t.Context()); err != nil {
+		if err := rec.KeepJournal(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -61,7 +61,7 @@ func TestJournal(t *testing.T) {
 	if now, _ := os.ReadFile(path); string(now) != string(written) {
 		t.Error("the journal was written without a change")
 	}
-	if got := NewRecorder(parts).tracks["db"].Spans.Seconds(began, k.looked); got != (client.Seconds{Served: 600}) {
+	if got := NewRecorder(parts).tracks["db"].Spans.Seconds(began, rec.observedUntil); got != (client.Seconds{Served: 600}) {
 		t.Errorf("the next daemon knows of %+v", got)
 	}
 	for _, text := range []string{"", "null", `{"db":null}`, `{"db":{"spans":[{"from":9,"to":1}]}}`, string(written[:len(written)/2])} {
@@ -78,7 +78,7 @@ func TestJournal(t *testing.T) {
 func TestSumOfTests(t *testing.T) {
 	now, c, tr := time.Now(), &clock{began: time.Now()}, &track{}
 	address := probe.ServiceTest{Usable: true, Fails: true}
-	check := probe.ServiceTest{Check: true, Usable: true, Passed: now, Broke: now.Add(-time.Minute), Resumed: now, Broken: true, Patience: time.Hour}
+	check := probe.ServiceTest{Check: true, Usable: true, Passed: now, Broke: now.Add(-time.Minute), Resumed: now, Broken: true, MaxAge: time.Hour}
 	for _, missed := range []bool{true, false} {
 		if got := tr.sum([]probe.ServiceTest{address, check}, c); got.Result != availability.Passing || got.Missed != missed || got.Partial {
 			t.Errorf("%+v", got)

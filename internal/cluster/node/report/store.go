@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// journalFile holds the tracks. It is written when one changes, and its modification time says until when none had. That
-	// dates a power cut of all machines, and needs no flush of its own.
+	// journalFile holds the tracks. It is written when a track changes, and its modification time is the time of the
+	// last observation. That time dates a power cut of all machines, and needs no flush of its own.
 	journalFile = "availability.json"
 	// storeEvery is how often etcd gets the tracks while nothing happens.
 	storeEvery = time.Hour
-	// storeAfter is how long a change waits for those that follow it.
+	// storeAfter is how long a change waits for further changes.
 	storeAfter = 20 * time.Second
 )
 
@@ -41,83 +41,87 @@ func loadJournal(path string) map[string]*track {
 }
 
 // KeepJournal brings the journal up to date. It holds no lock while it waits for the drive.
-func (k *Recorder) KeepJournal(context.Context) error {
-	k.mu.Lock()
-	looked, text := k.looked.In(time.UTC), []byte(nil)
-	if k.looked == 0 || len(k.tracks) == 0 && !k.unsaved {
-		k.mu.Unlock()
+func (rec *Recorder) KeepJournal(context.Context) error {
+	rec.mu.Lock()
+	var text []byte
+	observedUntil := rec.observedUntil.In(time.UTC)
+	if rec.observedUntil == 0 || len(rec.tracks) == 0 && !rec.unsaved {
+		rec.mu.Unlock()
 		return nil
 	}
-	if k.unsaved {
-		text, _ = json.Marshal(k.tracks) // they can always be encoded
+	if rec.unsaved {
+		text, _ = json.Marshal(rec.tracks) // they can always be encoded
 	}
-	k.unsaved = false
-	k.mu.Unlock()
+	rec.unsaved = false
+	rec.mu.Unlock()
 	var err error
 	if text != nil {
-		err = atomicfile.Write(k.path, 0o600, text)
+		err = atomicfile.Write(rec.path, 0o600, text)
 	}
 	if err == nil {
-		err = os.Chtimes(k.path, looked, looked)
+		err = os.Chtimes(rec.path, observedUntil, observedUntil)
 	}
 	if err != nil {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		k.unsaved = true
+		rec.mu.Lock()
+		defer rec.mu.Unlock()
+		rec.unsaved = true
 	}
 	return err
 }
 
 // Store paints the tracks onto the cluster's record when that is due. One write serves many VMs.
-func (k *Recorder) Store(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
+func (rec *Recorder) Store(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	type settled struct {
 		availability.Account
 		of    *track
 		until availability.Millis
 	}
-	k.findRecords(ctx, c, s)
+	rec.findRecords(ctx, c, s)
 	var all []settled
 	days := map[string][]availability.Day{}
-	k.mu.Lock()
-	news := k.news
-	due := k.looked != 0 && (now.Sub(k.stored) >= storeEvery || !news.IsZero() && now.Sub(news) >= storeAfter)
-	for vm, t := range k.tracks {
+	rec.mu.Lock()
+	unstoredSince := rec.unstoredSince
+	changeDue := !unstoredSince.IsZero() && now.Sub(unstoredSince) >= storeAfter
+	due := rec.observedUntil != 0 && (changeDue || now.Sub(rec.stored) >= storeEvery)
+	for vm, t := range rec.tracks {
 		if v, exists := s.VM(vm); due && exists && v.Made.Equal(t.Made) {
 			a, until := t.Settled()
-			all, days[vm], k.news = append(all, settled{a, t, until}), a.Days(), time.Time{}
+			all, days[vm] = append(all, settled{a, t, until}), a.Days()
+			rec.unstoredSince = time.Time{}
 		}
 	}
-	k.mu.Unlock()
+	rec.mu.Unlock()
 	if len(all) == 0 {
 		return nil
 	}
 
 	err := c.PaintDays(ctx, days)
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.stored = now; err != nil {
-		k.changed()
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	rec.stored = now
+	if err != nil {
+		rec.changed()
 		return err
 	}
 	for _, x := range all {
 		x.of.Forget(x.Account, x.until)
 	}
-	k.unsaved = true
+	rec.unsaved = true
 	return nil
 }
 
-// findRecords finds the VMs that this server has not seen serve, although another has.
-func (k *Recorder) findRecords(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
+// findRecords finds the VMs that this server has not seen serve, although another server has.
+func (rec *Recorder) findRecords(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 	for _, v := range s.VMs {
-		k.mu.Lock()
-		t := k.trackOf(v)
-		due := !t.hasBegun() && time.Since(t.sought) >= time.Minute
-		k.mu.Unlock()
+		rec.mu.Lock()
+		t := rec.trackOf(v)
+		due := !t.hasBegun() && time.Since(t.askedAt) >= time.Minute
+		rec.mu.Unlock()
 		if due {
 			first, _, _ := c.Days(ctx, v.Name, 0, 0) // it is empty after an error
-			k.mu.Lock()
-			t.recorded, t.sought = len(first.Spans) > 0, time.Now()
-			k.mu.Unlock()
+			rec.mu.Lock()
+			t.recorded, t.askedAt = len(first.Spans) > 0, time.Now()
+			rec.mu.Unlock()
 		}
 	}
 }

@@ -9,13 +9,13 @@ import (
 	"tandem/internal/cluster/probe"
 )
 
-// track is the account of one VM, and not of an earlier one with its name.
+// track is the account of one VM. Made distinguishes that VM from an earlier VM with the same name.
 type track struct {
 	Made time.Time `json:"made"`
 	availability.Track
 
 	recorded bool      // the cluster has a record of the VM
-	sought   time.Time // when that was last asked
+	askedAt  time.Time // when etcd was last asked for that record
 	resumed  time.Time // the newest probe.ServiceTest.Resumed that it has seen
 }
 
@@ -26,21 +26,25 @@ const slack = 3 * time.Second
 func (tr *track) sum(tests []probe.ServiceTest, c *clock) (sum availability.Tests) {
 	overLAN := false
 	for _, t := range tests {
-		overLAN = overLAN || t.Check && t.Usable && !t.Inside
-		sum.Checks, sum.Partial = sum.Checks || t.Check && t.Usable, sum.Partial || t.Check && !t.Usable
+		switch {
+		case t.Check && t.Usable:
+			sum.Checks, overLAN = true, overLAN || !t.Inside
+		case t.Check:
+			sum.Partial = true
+		}
 	}
 	known := tr.resumed
 	for _, t := range tests {
 		if !t.Usable || !t.Check && overLAN {
 			continue
 		}
-		patience, result := t.Patience+slack, availability.Passing
+		maxAge, result := t.MaxAge+slack, availability.Passing
 		switch {
 		case t.Fails && t.Settled:
 			result = availability.Failed
 		case t.Fails:
 			result = availability.Failing
-		case time.Since(t.Passed) > patience:
+		case time.Since(t.Passed) > maxAge:
 			result = availability.Pending
 		}
 		if t.Fails || t.Broken && t.Resumed.After(known) {
@@ -50,13 +54,13 @@ func (tr *track) sum(tests []probe.ServiceTest, c *clock) (sum availability.Test
 		if t.Resumed.After(tr.resumed) {
 			tr.resumed = t.Resumed
 		}
-		sum.Result, sum.Patience = max(sum.Result, result), max(sum.Patience, availability.Millis(patience.Milliseconds()))
+		sum.Result, sum.MaxAge = max(sum.Result, result), max(sum.MaxAge, availability.Millis(maxAge.Milliseconds()))
 		sum.Passed, sum.Resumed = earlier(sum.Passed, c.of(t.Passed)), max(sum.Resumed, c.of(t.Resumed))
 	}
 	return sum
 }
 
-// earlier ignores a time that is 0.
+// earlier returns the earlier of two times, and ignores a time that is 0.
 func earlier(a, b availability.Millis) availability.Millis {
 	if a == 0 || b == 0 {
 		return max(a, b)

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// rivalTime is how long a machine counts as using a guest's address after it was last heard. Clients take about as long to forget it.
-	rivalTime = 40 * time.Second
+	// duplicateTime is how long a machine counts as using a guest's address after it was last heard. Clients take about as long to forget it.
+	duplicateTime = 40 * time.Second
 	// maxClaimants bounds the machines that are remembered for one address.
 	maxClaimants = 4
 )
@@ -25,9 +25,9 @@ type lanAddress struct {
 	ip netip.Addr
 }
 
-// rivalry watches one address for as long as a guest on this host answers at it. So an address that moves between
+// addressWatch records who else uses one address, for as long as a guest on this host answers at it. So an address that moves between
 // machines, as with keepalived, is no conflict.
-type rivalry struct {
+type addressWatch struct {
 	cards     []site.Card // of the guest
 	claimants []claimant
 	used      time.Time
@@ -37,10 +37,10 @@ type rivalry struct {
 type claimant struct {
 	registry.Station
 	first, last time.Time
-	questions   int // that have asked for the decoys since it was first heard
+	questions   int // how often the decoys were asked for since the machine was first heard
 }
 
-func (r *rivalry) overhear(a ARP, now time.Time) {
+func (r *addressWatch) overhear(a ARP, now time.Time) {
 	for _, c := range r.cards {
 		if cfg, routed := c.Route(); routed && cfg.Device() == a.Device {
 			return
@@ -62,7 +62,8 @@ func decoysOf(ip netip.Addr) (list []netip.Addr) {
 	b := ip.As4()
 	own := b[3] & 7
 	for _, low := range []byte{1, 6, 3} {
-		if b[3] = b[3]&^7 | low; low != own && len(list) < 2 {
+		b[3] = b[3]&^7 | low
+		if low != own && len(list) < 2 {
 			list = append(list, netip.AddrFrom4(b))
 		}
 	}
@@ -70,13 +71,14 @@ func decoysOf(ip netip.Addr) (list []netip.Addr) {
 }
 
 // watchAddress begins or continues to listen for the machines that speak for an address.
-func (w *watch) watchAddress(lan LAN, ip netip.Addr) *rivalry {
-	r := cmp.Or(w.rivals[lanAddress{lan, ip}], &rivalry{})
-	w.rivals[lanAddress{lan, ip}], r.used = r, w.now
-	r.claimants = slices.DeleteFunc(r.claimants, func(c claimant) bool { return w.now.Sub(c.last) >= rivalTime })
+func (w *watch) watchAddress(lan LAN, ip netip.Addr) *addressWatch {
+	r := cmp.Or(w.addressWatches[lanAddress{lan, ip}], &addressWatch{})
+	w.addressWatches[lanAddress{lan, ip}], r.used = r, w.now
+	r.claimants = slices.DeleteFunc(r.claimants, func(c claimant) bool { return w.now.Sub(c.last) >= duplicateTime })
 	return r
 }
 
+// isProxy reports whether a claimant also answers for both decoys.
 func (w *watch) isProxy(lan LAN, c claimant) bool {
 	for _, decoy := range decoysOf(c.IP) {
 		if !slices.ContainsFunc(w.watchAddress(lan, decoy).claimants, func(other claimant) bool { return other.MAC == c.MAC }) {
@@ -86,14 +88,14 @@ func (w *watch) isProxy(lan LAN, c claimant) bool {
 	return true
 }
 
-// findRivals asks everybody in a segment for the guest's addresses. The answers arrive through Overhear.
-func (w *watch) findRivals(q Question) {
+// findDuplicates asks everybody in a segment for the guest's addresses. The answers arrive through Overhear.
+func (w *watch) findDuplicates(q Question) {
 	guest, pause := w.own.Find(client.TestAddress, q.Segment), idleEvery
 	f := registry.Finding{Test: client.TestUnique, Card: q.Segment.Card, VLAN: q.Segment.VLAN, Result: client.Pending}
 	var suspects []*claimant
 	q.Stations = nil
 	for _, ip := range guest.Answering {
-		if !ip.Is4() || w.given.IsValid() && ip != w.given {
+		if !ip.Is4() || w.serviceAddress.IsValid() && ip != w.serviceAddress {
 			continue
 		}
 		r := w.watchAddress(q.LAN, ip)
@@ -120,8 +122,8 @@ func (w *watch) findRivals(q Question) {
 	var found []netip.Addr
 	for _, c := range suspects {
 		c.questions += len(w.due) - due
-		stillGuests := guest.At.Sub(c.first) > AskTime // the guest has not just given the address up
-		if c.questions > 1 && stillGuests && !slices.Contains(found, c.IP) {
+		guestStillAnswers := guest.At.Sub(c.first) > AskTime // the guest has not just given the address up
+		if c.questions > 1 && guestStillAnswers && !slices.Contains(found, c.IP) {
 			found = append(found, c.IP)
 			f.Result, f.Steady, f.Station = client.Failed, true, c.Station
 			w.own.Add(f)
