@@ -12,11 +12,11 @@ import (
 	"tandem/internal/cluster/notify"
 )
 
-// patience bounds one attempt.
-const patience = 20 * time.Second
+// attemptTimeout bounds one attempt.
+const attemptTimeout = 20 * time.Second
 
 // ErrUnconfirmed means that the target was sent the whole message and did not answer. It may have the message.
-var ErrUnconfirmed = errors.New("it was sent the message, but did not confirm that within " + patience.String())
+var ErrUnconfirmed = errors.New("it was sent the message, but did not confirm that within " + attemptTimeout.String())
 
 // Send makes one attempt. Its errors contain no secret of the target. A target of heartbeats gets a heartbeat instead of the message.
 func Send(ctx context.Context, t client.NotifyTarget, m notify.Message) error {
@@ -24,10 +24,10 @@ func Send(ctx context.Context, t client.NotifyTarget, m notify.Message) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	if t.Heartbeat != "" {
-		return beat(ctx, server)
+		return sendHeartbeat(ctx, server)
 	}
 	if t.Webhook != "" {
 		return post(ctx, server, m)

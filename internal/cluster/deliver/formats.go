@@ -24,7 +24,7 @@ var formats = map[client.WebhookFormat]func(notify.Message) (payload, error){
 	client.WebhookNtfy:    forNtfy,
 }
 
-// The services' limits. Those in characters are applied to bytes, which is never too much.
+// The services' limits. Limits in characters are applied to bytes, which errs on the safe side.
 const (
 	slackHeader    = 150
 	slackSection   = 3000
@@ -78,7 +78,7 @@ func forTeams(m notify.Message) (payload, error) {
 			return p, err
 		case fields != nil:
 			fields = nil
-		default: // JSON needs up to six bytes for one, and each line has its overhead
+		default: // JSON may need six bytes to escape one byte, and each line has its overhead
 			limit /= 2
 		}
 	}
@@ -127,7 +127,8 @@ func forNtfy(m notify.Message) (payload, error) {
 // shorten returns valid UTF-8 of at most limit bytes.
 func shorten(text string, limit int) string {
 	const more = "…"
-	if text = strings.ToValidUTF8(text, "?"); len(text) <= limit {
+	text = strings.ToValidUTF8(text, "?")
+	if len(text) <= limit {
 		return text
 	}
 	end := limit - len(more)

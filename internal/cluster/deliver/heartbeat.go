@@ -15,8 +15,8 @@ import (
 // unknownCheck is what Healthchecks.io answers, with the status 200, to a UUID that it does not know.
 const unknownCheck = "OK (not found)"
 
-// beat requests the URL as it was given, because Uptime Kuma takes its parameters from there.
-func beat(ctx context.Context, server *url.URL) error {
+// sendHeartbeat requests the URL as it was given, because Uptime Kuma takes its parameters from there.
+func sendHeartbeat(ctx context.Context, server *url.URL) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, server.String(), nil)
 	if err != nil {
 		return errors.New("the heartbeat's address is not valid")

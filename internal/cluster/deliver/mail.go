@@ -23,7 +23,7 @@ import (
 var mailPorts = map[string]string{"smtp": "25", "smtps": "465"}
 
 func sendMail(ctx context.Context, server *url.URL, t client.NotifyTarget, m notify.Message) error {
-	msg, err := letter(t, m)
+	msg, err := mailMessage(t, m)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func sendMail(ctx context.Context, server *url.URL, t client.NotifyTarget, m not
 	err = c.DialAndSendWithContext(ctx, msg)
 	failed, _ := errors.AsType[*mail.SendError](err)
 	switch {
-	case msg.IsDelivered(): // whatever became of QUIT
+	case msg.IsDelivered(): // even if QUIT has failed
 		return nil
 	case ctx.Err() != nil && failed != nil && failed.Reason == mail.ErrSMTPDataClose:
 		return ErrUnconfirmed
@@ -60,7 +60,7 @@ func mailOptions(conn net.Conn, server *url.URL, password, self string) []mail.O
 	}
 	options := []mail.Option{mail.WithDialContextFunc(func(context.Context, string, string) (net.Conn, error) { return conn, nil }),
 		mail.WithTLSPolicy(policy), mail.WithTLSConfig(config), mail.WithHELO(self), mail.WithoutNoop(), mail.WithoutRset(),
-		mail.WithTimeout(2 * patience)} // the context ends first
+		mail.WithTimeout(2 * attemptTimeout)} // the context ends first
 	if password != "" {
 		options = append(options, mail.WithSMTPAuthCustom(&login{user: server.User.Username(), password: password}))
 	}
@@ -89,7 +89,7 @@ func (l *login) Start(server *smtp.ServerInfo) (string, []byte, error) {
 	return l.Auth.Start(server) // both refuse an unencrypted connection to another machine
 }
 
-func letter(t client.NotifyTarget, m notify.Message) (*mail.Msg, error) {
+func mailMessage(t client.NotifyTarget, m notify.Message) (*mail.Msg, error) {
 	from, to, err := t.Mailboxes()
 	if err != nil {
 		return nil, err

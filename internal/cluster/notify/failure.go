@@ -18,7 +18,7 @@ type Failure struct {
 	Trouble string    `json:"trouble"`
 	// Lasting says that the other machines have had their turn, and a retry has failed too. Only such a failure is a condition.
 	Lasting bool `json:"lasting,omitempty"`
-	// Machines are those whose heartbeats the target does not take.
+	// Machines lists the machines whose heartbeats the target does not take.
 	Machines []string `json:"machines,omitempty"`
 }
 
@@ -43,7 +43,7 @@ func (l *Ledger) undelivered(target, trouble string, now time.Time) {
 	l.setFailure(target, f)
 }
 
-// NoteHeartbeat notes why a target does not take the heartbeats of one machine, or with an empty trouble that it has taken one.
+// NoteHeartbeat records the outcome of one machine's heartbeat. trouble is empty if the target has taken it.
 // The failure lasts if no machine that is up gets through. The ledger changes only when a machine's outcome does.
 func (l *Ledger) NoteHeartbeat(target, machine, trouble string, up []string, now time.Time) {
 	f, failing := l.Failures[target]

@@ -28,7 +28,7 @@ const (
 
 	// A daemon of release 0.6 would announce the end of these.
 	PoweredOff Kind = "powered-off"
-	Attention  Kind = "attention" // a condition that none of the other kinds tells of
+	Attention  Kind = "attention" // a condition that none of the other kinds reports
 
 	// A daemon of release 0.7 would announce the end of these.
 	TargetFailing    Kind = "target-failing"
@@ -40,7 +40,7 @@ func (k Kind) IsOther() bool {
 	return slices.Contains([]Kind{LowSpace, ArchiveBehind, ArchiveUnproven, ArchiveKey, ArchiveAtRisk, PoweredOff, Attention, TargetFailing, ClusterAttention}, k)
 }
 
-// KnownSince returns the release that all daemons must run before a trouble of this kind is told.
+// KnownSince returns the release that all daemons must run before a trouble of this kind is reported.
 func (k Kind) KnownSince() client.Release {
 	switch k {
 	case PoweredOff, Attention:
@@ -63,14 +63,14 @@ const (
 	DiskDamaged    Kind = "disk-damaged"
 	SnapshotFailed Kind = "snapshot-failed"
 	SetAside       Kind = "set-aside"
-	Unknown        Kind = "unknown" // an answer stays unknown, and is not told again for as long as it does
+	Unknown        Kind = "unknown" // an answer stays unknown, and is not reported again meanwhile
 )
 
 // Item is one thing that is wrong, or that has happened.
 type Item struct {
 	Kind    Kind      `json:"kind"`
 	Subject string    `json:"subject"`         // a VM's name, or a component such as "host a"
-	Title   string    `json:"title,omitempty"` // if that of its kind is not exact enough
+	Title   string    `json:"title,omitempty"` // replaces the usual title of its kind
 	Text    string    `json:"text"`
 	Time    time.Time `json:"time"` // when it began
 	Told    time.Time `json:"told,omitzero"`
@@ -81,20 +81,20 @@ type Item struct {
 	Doubt         client.Doubt `json:"doubt,omitempty"` // of Unknown
 
 	Condition string `json:"condition,omitempty"` // of Attention and ClusterAttention: its ID
-	// Conditions are the IDs of those that make a VM down or unprotected, and do not end by themselves. A further one is told too.
+	// Conditions are the IDs of the lasting conditions that make a VM down or unprotected. A further condition causes a new message.
 	Conditions []string `json:"conditions,omitempty"`
 	// About has the conditions that the text of a message lists for the item.
 	About client.Conditions `json:"-"`
 	// Withdrawn says why a trouble is no longer watched. That closes it, but is no all-clear.
 	Withdrawn string `json:"withdrawn,omitempty"`
 
-	// Repeats says that another item tells the same. This one is only for programs that look for its kind.
+	// Repeats says that another item reports the same. This item exists only for programs that look for its kind.
 	Repeats     bool   `json:"repeats,omitempty"`
 	Excuse      Excuse `json:"-"`
 	unconfirmed bool   // see Unconfirmed
 }
 
-// Unconfirmed marks troubles that were told, and of which nothing shows whether they last. They stay open, but no message repeats them.
+// Unconfirmed marks reported troubles of which it is not known whether they last. They stay open, but no message repeats them.
 func Unconfirmed(told ...Item) []Item {
 	told = slices.Clone(told)
 	for at := range told {
@@ -109,7 +109,7 @@ func lasts(troubles []Item, i Item) (Item, bool) {
 	return current, found && !current.unconfirmed
 }
 
-// Excuse says why a trouble is not told yet. It does not affect one that has been told.
+// Excuse says why a trouble is not reported yet. It does not affect a trouble that has been reported.
 type Excuse int
 
 // The excuses, from the weakest.
@@ -164,18 +164,19 @@ func (i Item) Summary() string {
 	return i.key()
 }
 
-var reliefs = map[Kind]string{Unprotected: "%s no longer lacks protection", Unstable: "%s is stable again", LowSpace: "%s has enough disk space again",
+var resolutions = map[Kind]string{Unprotected: "%s no longer lacks protection", Unstable: "%s is stable again", LowSpace: "%s has enough disk space again",
 	PoweredOff: "%s is no longer off", ArchiveAtRisk: "the archive of %s no longer needs attention", TargetFailing: "the notification target %s takes messages again",
 	ArchiveBehind: "the archive of %s is no longer behind", ArchiveUnproven: "a restore of %s no longer fails", ArchiveKey: "the key of the archive %s needs no confirmation any more"}
 
-func (i Item) relief() string {
+// resolution says in a few words that a trouble has ended.
+func (i Item) resolution() string {
 	if i.Withdrawn != "" {
 		return i.Withdrawn
 	}
 	if i.Kind == Attention || i.Kind == ClusterAttention {
 		return "no longer true: " + i.Title
 	}
-	if format, known := reliefs[i.Kind]; known {
+	if format, known := resolutions[i.Kind]; known {
 		return fmt.Sprintf(format, i.Subject)
 	}
 	return "the outage of " + i.Subject + " is over"

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package notify decides what the operator is told, and when. It reads no clock and sends nothing.
+// Package notify decides what the operator is notified of, and when. It reads no clock and sends nothing.
 //
 // One fault has many effects: a host is down, its VMs fail over, and they lack a backup until it returns. So
 // changes are collected for a while and become one message, and so do their ends. The hosts share one Ledger
-// in etcd, and whichever writes a message into it first has written it for all.
+// in etcd, and the first host to write a message into it has written that message for all.
 package notify
 
 import (
@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// Settle is how long a change must last before it is told.
+	// Settle is how long a change must last before it is reported.
 	Settle = 15 * time.Second
-	// holdTime is how long good news waits for the VMs that lost their protection with it.
+	// holdTime is how long the end of a trouble is held back until the VMs that it left unprotected are protected again.
 	holdTime = 15 * time.Minute
-	// plannedTime is how long a trouble is not told if it follows from what an operator did.
+	// plannedTime is how long a trouble is not reported if it follows from what an operator did.
 	plannedTime = 15 * time.Minute
-	// quietTime is how long a thing that has happened is not told again. Failovers are always told.
+	// quietTime is how long an event is not reported again. Failovers are always reported.
 	quietTime = time.Hour
 	// retryTime is how long a message is offered to a target that does not take it.
 	retryTime = 24 * time.Hour
@@ -37,9 +37,9 @@ const (
 type Ledger struct {
 	Targets []client.NotifyTarget `json:"targets,omitempty"`
 	Guarded []string              `json:"guarded,omitempty"` // VMs that should be protected, and have been
-	Open    []Item                `json:"open,omitempty"`    // troubles that were told
-	News    []Item                `json:"news,omitempty"`    // what has happened, and is not told yet
-	Recent  []Item                `json:"recent,omitempty"`  // and what was told within quietTime
+	Open    []Item                `json:"open,omitempty"`    // troubles that were reported, and have not ended
+	News    []Item                `json:"news,omitempty"`    // events that are not reported yet
+	Recent  []Item                `json:"recent,omitempty"`  // events that were reported within quietTime
 	Outbox  []Delivery            `json:"outbox,omitempty"`
 
 	Unstable []Instability      `json:"unstable,omitempty"`
@@ -60,21 +60,22 @@ type Ledger struct {
 type Delivery struct {
 	Message  Message           `json:"message"`
 	Troubles map[string]string `json:"troubles"`       // by the name of such a target: why the last attempt failed
-	Taken    time.Time         `json:"taken,omitzero"` // when a host began to send it, while it does
+	Taken    time.Time         `json:"taken,omitzero"` // when a host began to send it; zero while none does
 
 	Unconfirmed map[string]int `json:"unconfirmed,omitempty"` // by target: the attempts that got no answer
 }
 
-// AddNews enters things that have happened.
+// AddNews adds events, except those that are waiting already or were reported recently.
 func (l *Ledger) AddNews(news []Item) {
 	for _, i := range news {
-		if len(l.News) < MaxNews && (i.Kind == Failover || !has(l.News, i) && !has(l.Recent, i)) {
+		repeated := i.Kind != Failover && (has(l.News, i) || has(l.Recent, i))
+		if len(l.News) < MaxNews && !repeated {
 			l.News = append(l.News, i)
 		}
 	}
 }
 
-// AddOpen enters troubles that a host has told by itself, so that their end is told too.
+// AddOpen adds the troubles that a host has reported without etcd, so that their end is reported too.
 func (l *Ledger) AddOpen(told []Item) {
 	for _, i := range told {
 		if !has(l.Open, i) {
@@ -90,13 +91,13 @@ func (l *Ledger) expire(now time.Time) {
 	l.Outbox = slices.DeleteFunc(l.Outbox, func(d Delivery) bool { return len(d.Troubles) == 0 || now.Sub(d.Message.Time) > retryTime })
 }
 
-// Told returns a trouble that was told, if it is still open.
+// Told returns a trouble that was reported, if it is still open.
 func (l *Ledger) Told(kind Kind, subject string) (Item, bool) {
 	return find(l.Open, Item{Kind: kind, Subject: subject})
 }
 
-// keepsQuiet reports whether a thing has been told lately, and keeps it from being told again. Older daemons drop its doubt.
-func (l *Ledger) keepsQuiet(i Item, now time.Time) bool {
+// extendQuietTime reports whether an item was reported recently, and if so extends its quiet time. Older daemons drop an item's Doubt.
+func (l *Ledger) extendQuietTime(i Item, now time.Time) bool {
 	at := slices.IndexFunc(l.Recent, func(told Item) bool {
 		return told.Kind == i.Kind && told.Subject == i.Subject && (told.Doubt == i.Doubt || told.Doubt == "")
 	})
@@ -106,9 +107,9 @@ func (l *Ledger) keepsQuiet(i Item, now time.Time) bool {
 	return at >= 0
 }
 
-// hasTold reports whether a trouble has been told. It is told again once it has a further condition, or once it says something
-// of its own after it only repeated another.
-func (l *Ledger) hasTold(i Item) bool {
+// isReported reports whether a trouble needs no new message. A reported trouble needs one when it gains a condition, or when it no
+// longer only repeats another item.
+func (l *Ledger) isReported(i Item) bool {
 	told, is := find(l.Open, i)
 	if !is || i.Repeats {
 		return is
@@ -118,8 +119,8 @@ func (l *Ledger) hasTold(i Item) bool {
 	return !told.Repeats && (mayHaveBeenDropped || !slices.ContainsFunc(i.Conditions, isNew))
 }
 
-// tell posts a message, and notes what it has told. Doubts are never open in the ledger, but they rule an all-clear out.
-func (l *Ledger) tell(host string, now time.Time, fresh, resolved, troubles, doubts []Item) {
+// postChanges posts a message, and records what it has reported. Doubts are never open in the ledger, but they rule an all-clear out.
+func (l *Ledger) postChanges(host string, now time.Time, fresh, resolved, troubles, doubts []Item) {
 	l.Open = slices.DeleteFunc(l.Open, func(i Item) bool { return has(resolved, i) || has(fresh, i) })
 	var open []Item
 	for _, told := range l.Open {
@@ -129,7 +130,8 @@ func (l *Ledger) tell(host string, now time.Time, fresh, resolved, troubles, dou
 		}
 	}
 	for _, i := range fresh {
-		if i.Told = now; has(troubles, i) {
+		i.Told = now
+		if has(troubles, i) {
 			l.Open, open = append(l.Open, i), append(open, i)
 		} else if !has(l.Recent, i) {
 			l.Recent = append(l.Recent, Item{Kind: i.Kind, Subject: i.Subject, Doubt: i.Doubt, Told: now})
@@ -165,7 +167,7 @@ func (l *Ledger) Target(name string) (client.NotifyTarget, bool) {
 	return client.NotifyTarget{}, false
 }
 
-// Put adds a target, or replaces the one of that name. One of the same kind keeps its waiting messages and its failure.
+// Put adds a target, or replaces the target with that name. A replacement of the same kind keeps the waiting messages and the failure.
 func (l *Ledger) Put(t client.NotifyTarget) {
 	if old, known := l.Target(t.Name); !known || (old.Heartbeat == "") != (t.Heartbeat == "") {
 		l.Remove(t.Name)
@@ -195,7 +197,7 @@ func (l *Ledger) Remove(name string) {
 	}
 }
 
-// takeTime is how long a host may need to send a message. After it another one may try.
+// takeTime is how long a host may need to send a message. After that time, another host may try.
 const takeTime = time.Minute
 
 // Take reserves the oldest message that is due for a target that this host wants to try. Each target gets
@@ -205,7 +207,8 @@ func (l *Ledger) Take(wanted func(target string) bool, now time.Time) (m Message
 	for at := range l.Outbox {
 		d := &l.Outbox[at]
 		for _, name := range slices.Sorted(maps.Keys(d.Troubles)) {
-			if t, known := l.Target(name); known && !behind[name] && wanted(name) && now.Sub(d.Taken).Abs() > takeTime {
+			due := !behind[name] && now.Sub(d.Taken).Abs() > takeTime
+			if t, known := l.Target(name); known && due && wanted(name) {
 				to = append(to, t)
 			}
 			behind[name] = true
@@ -246,7 +249,8 @@ func (l *Ledger) Sent(id string, attempts map[string]Attempt, now time.Time) {
 			}
 			d.Unconfirmed[name]++
 		}
-		if d.Troubles[name] = a.Trouble; a.Trouble == "" || d.Unconfirmed[name] >= mostUnconfirmed {
+		d.Troubles[name] = a.Trouble
+		if a.Trouble == "" || d.Unconfirmed[name] >= mostUnconfirmed {
 			delete(d.Troubles, name)
 		}
 	}

@@ -57,15 +57,15 @@ func compose(host string, now time.Time, fresh, resolved, open []Item, unsettled
 	case len(fresh) > 0:
 		m.Status, m.Title = Alert, "tandem: "+headline(distinct(fresh), Item.Summary)
 	case len(open) > 0 || unsettled || !isProven(resolved):
-		m.Status, m.Title = Resolved, "tandem: "+headline(resolved, Item.relief)
+		m.Status, m.Title = Resolved, "tandem: "+headline(resolved, Item.resolution)
 	default:
-		m.Status, m.Title = AllClear, "tandem: all clear: "+headline(resolved, Item.relief)
+		m.Status, m.Title = AllClear, "tandem: all clear: "+headline(resolved, Item.resolution)
 	}
 	earlier := slices.DeleteFunc(distinct(open), func(i Item) bool { return has(fresh, i) })
 	ended := slices.DeleteFunc(slices.Clone(resolved), func(i Item) bool { return i.Withdrawn != "" })
 	withdrawn := slices.DeleteFunc(slices.Clone(resolved), func(i Item) bool { return i.Withdrawn == "" })
-	var r report
-	m.Text = section("New", distinct(fresh), r.describe) + section("Resolved", ended, Item.relief) + section("No longer watched", withdrawn, Item.relief) +
+	var r formatter
+	m.Text = section("New", distinct(fresh), r.describe) + section("Resolved", ended, Item.resolution) + section("No longer watched", withdrawn, Item.resolution) +
 		section("Still open", earlier, r.describe)
 	m.Text += r.runbooks() + signature(host)
 	return m
@@ -75,7 +75,7 @@ func reminder(host string, now time.Time, open []Item) Message {
 	open = downFirst(open)
 	m := Message{ID: messageID(host, now), Time: now, Host: host, Status: Reminder, Open: listed(open)}
 	m.Title = "tandem: reminder: " + headline(distinct(open), Item.Summary)
-	var r report
+	var r formatter
 	m.Text = section("Still open", distinct(open), r.describe)
 	m.Text += r.runbooks() + signature(host)
 	return m
@@ -113,14 +113,14 @@ func downFirst(items []Item) []Item {
 	return slices.Concat(slices.DeleteFunc(slices.Clone(items), func(i Item) bool { return !isDown(i) }), slices.DeleteFunc(slices.Clone(items), isDown))
 }
 
-// report writes the items of one message, so that each fact stands once.
-type report struct {
-	said  []string
-	kinds []string // of the conditions in it
+// formatter formats the items of one message, so that each condition appears once.
+type formatter struct {
+	described []string // the IDs of the conditions that it has described
+	kinds     []string // their kinds
 }
 
 // runbooks names the commands that print the runbooks of the conditions that were described.
-func (r *report) runbooks() string {
+func (r *formatter) runbooks() string {
 	var text strings.Builder
 	for _, kind := range r.kinds[:min(len(r.kinds), mostConditions)] {
 		text.WriteString("Runbook: tandem explain " + kind + "\n")
@@ -132,17 +132,17 @@ func (r *report) runbooks() string {
 const mostConditions = 6
 
 // describe gives an item a line, and each of its conditions a line with the remedy below it.
-func (r *report) describe(i Item) string {
+func (r *formatter) describe(i Item) string {
 	date := " (since " + i.Time.UTC().Format(time.DateTime) + " UTC)"
 	if len(i.About) == 0 {
 		return oneLine(i.Text) + date
 	}
 	lines := []string{i.Summary() + date}
 	for _, c := range i.About[:min(len(i.About), mostConditions)] {
-		if slices.Contains(r.said, c.ID) {
+		if slices.Contains(r.described, c.ID) {
 			continue
 		}
-		r.said = append(r.said, c.ID)
+		r.described = append(r.described, c.ID)
 		if !strings.HasSuffix(i.Summary(), c.Summary) {
 			lines = append(lines, "  "+oneLine(c.Summary))
 		}

@@ -10,10 +10,10 @@ import (
 	"tandem/client"
 )
 
-// longestReport keeps the outbox small. The table of all VMs comes first in a report, so that is not what is cut off.
+// longestReport keeps the outbox small. The table of all VMs comes first in a report, so only the details are cut off.
 const longestReport = 24 << 10
 
-// AwaitReport returns the targets that want monthly reports, and have not got that of a month such as 2027-01.
+// AwaitReport returns the targets that want monthly reports, and have not got the report for a month such as 2027-01.
 func (l *Ledger) AwaitReport(month string) []client.NotifyTarget {
 	return slices.DeleteFunc(slices.Clone(l.Targets), func(t client.NotifyTarget) bool { return !t.MonthlyReport || l.Reported[t.Name] >= month })
 }

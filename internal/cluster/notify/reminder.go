@@ -31,7 +31,7 @@ func (l *Ledger) waitsFor(target string) bool {
 	})
 }
 
-// stillOpen returns the items that have been told, each with its present text and the time when it began.
+// stillOpen returns the items that have been reported, each with its present text and the time when it began.
 func (l *Ledger) stillOpen(items []Item) (open []Item) {
 	items = slices.Clone(items)
 	for _, u := range l.Unstable {
@@ -64,7 +64,7 @@ func (l *Ledger) notePosted(t client.NotifyTarget, at time.Time) {
 	l.Posted[t.Name] = at
 }
 
-// AddPosted enters when a host has written messages by itself, so that no reminder follows them at once.
+// AddPosted records when a host has written messages without etcd, so that no reminder follows them at once.
 func (l *Ledger) AddPosted(posted map[string]time.Time) {
 	for _, t := range l.Targets {
 		if posted[t.Name].After(l.Posted[t.Name]) {

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// Troubles that are each too short for a message add up. Every writer counts them by itself, so that the hosts' clocks
-// need not agree. The first to count enough enters that in the ledger, and from then on all go by the ledger.
+// A lapse is a trouble that ends too soon for a message. Many lapses of one subject are reported as an instability. Every writer counts
+// them by itself, so the hosts' clocks need not agree. The first writer to count enough adds the instability to the ledger, and all then use that entry.
 
 const (
 	// calmTime without a lapse ends a series of them.
 	calmTime = 15 * time.Minute
-	// A series is told once it has fewLapses that together last as long as Settle, or manyLapses of any length.
+	// A series is reported once it has fewLapses that together last as long as Settle, or manyLapses of any length.
 	fewLapses, manyLapses = 3, 5
 	// keptLapses bounds a series in memory.
 	keptLapses = 1000
 )
 
-// Instability is a series of lapses that is long enough to be told.
+// Instability is a series of lapses that is long enough to be reported.
 type Instability struct {
 	Item
 	Last time.Time `json:"last"` // when the latest one ended
@@ -32,14 +32,14 @@ type lapse struct {
 	Item
 	length  time.Duration
 	ended   time.Time
-	planned bool // it does not count at all
-	exempt  bool // it has been told, or only repeats another
+	planned bool // it was excused, so it does not count at all
+	exempt  bool // it was reported, or only repeats another item, so it only prolongs an instability
 }
 
 type lapses struct {
-	began time.Time
-	going map[string]lapse   // by the item's key
-	past  map[string][]lapse // likewise
+	began   time.Time
+	ongoing map[string]lapse   // by the item's key
+	past    map[string][]lapse // likewise
 }
 
 var instabilities = map[Kind]string{Outage: "%s keeps failing", Down: "%s keeps going down", Unprotected: "%s keeps losing its protection"}
@@ -50,26 +50,26 @@ func (s *lapses) follow(l *Ledger, troubles []Item, now time.Time) {
 		s.began, s.past = now, map[string][]lapse{}
 	}
 	maps.DeleteFunc(s.past, func(_ string, list []lapse) bool { return now.Sub(list[len(list)-1].ended) > calmTime })
-	going := map[string]lapse{}
+	ongoing := map[string]lapse{}
 	for _, i := range troubles {
 		if instabilities[i.Kind] == "" {
 			continue
 		}
-		p, known := s.going[i.key()]
+		p, known := s.ongoing[i.key()]
 		if !known || i.Kind == Outage && !i.Time.Equal(p.Time) {
 			p = lapse{Item: i}
 		}
 		p.planned = p.planned || i.Excuse.planned()
 		p.exempt = p.exempt || i.Repeats || has(l.Open, i)
-		going[i.key()] = p
+		ongoing[i.key()] = p
 	}
-	for _, key := range slices.Sorted(maps.Keys(s.going)) {
-		if p := s.going[key]; !has(troubles, p.Item) || !going[key].Time.Equal(p.Time) {
+	for _, key := range slices.Sorted(maps.Keys(s.ongoing)) {
+		if p := s.ongoing[key]; !has(troubles, p.Item) || !ongoing[key].Time.Equal(p.Time) {
 			p.length, p.ended = max(now.Sub(p.Time), 0), now
 			s.add(l, p)
 		}
 	}
-	s.going = going
+	s.ongoing = ongoing
 }
 
 // Recall counts an outage that lasted from i.Time to end, unless Step has seen it. Step misses those that fall between
@@ -77,7 +77,9 @@ func (s *lapses) follow(l *Ledger, troubles []Item, now time.Time) {
 func (w *Writer) Recall(l *Ledger, i Item, end, now time.Time) {
 	s := &w.lapses
 	same := func(p lapse) bool { return p.Time.Equal(i.Time) }
-	if s.past != nil && i.Time.After(s.began) && now.Sub(end).Abs() < calmTime/2 && !slices.ContainsFunc(s.past[i.key()], same) && !same(s.going[i.key()]) {
+	recent := s.past != nil && i.Time.After(s.began) && now.Sub(end).Abs() < calmTime/2
+	counted := slices.ContainsFunc(s.past[i.key()], same) || same(s.ongoing[i.key()])
+	if recent && !counted {
 		s.add(l, lapse{Item: i, length: end.Sub(i.Time), ended: now, planned: i.Excuse.planned(), exempt: i.Repeats || has(l.Open, i)})
 	}
 }
@@ -98,7 +100,8 @@ func (s *lapses) add(l *Ledger, p lapse) {
 	for _, p := range series {
 		total += p.length
 	}
-	if p.exempt || len(series) < manyLapses && (len(series) < fewLapses || total < Settle) {
+	enough := len(series) >= manyLapses || len(series) >= fewLapses && total >= Settle
+	if p.exempt || !enough {
 		return
 	}
 	title := fmt.Sprintf(instabilities[p.Kind], p.Subject)

@@ -13,14 +13,24 @@ import (
 // Writer writes messages into a ledger. Each host has one.
 type Writer struct {
 	Host    string
-	seen    map[string]time.Time // since when each difference from the ledger has lasted
+	seen    map[string]time.Time // since when each difference from the ledger has lasted, by its change and the item's key
 	planned map[string]time.Time // when each trouble that still lasts was first excused
 	open    []Item               // of the ledger, at the last step
 	lapses  lapses
 }
 
-// Interrupt forgets how long things have lasted, because the writer can't see them for a while.
-func (w *Writer) Interrupt() { w.seen, w.lapses.going = nil, nil }
+// change is how an item differs from the ledger.
+type change string
+
+const (
+	appeared    change = "+"
+	disappeared change = "-"
+)
+
+func (c change) key(i Item) string { return string(c) + i.key() }
+
+// Interrupt forgets how long the troubles have lasted, because the writer can't see them for a while.
+func (w *Writer) Interrupt() { w.seen, w.lapses.ongoing = nil, nil }
 
 // Clone returns a copy to go back to if a changed ledger can't be stored.
 func (w *Writer) Clone() Writer {
@@ -41,7 +51,7 @@ func (w *Writer) Step(l *Ledger, items []Item, now time.Time) {
 			withdrawn = append(withdrawn, i)
 		case i.Kind != Unknown:
 			troubles = merge(troubles, i)
-		case !l.keepsQuiet(i, now):
+		case !l.extendQuietTime(i, now):
 			unknown = merge(unknown, i)
 		}
 	}
@@ -50,34 +60,36 @@ func (w *Writer) Step(l *Ledger, items []Item, now time.Time) {
 	for _, u := range l.Unstable {
 		troubles = append(troubles, u.Item)
 	}
-	fresh := slices.Concat(l.News, slices.DeleteFunc(w.unexcused(troubles, now), l.hasTold), unknown)
+	fresh := slices.Concat(l.News, slices.DeleteFunc(w.unexcused(troubles, now), l.isReported), unknown)
 	ended := slices.DeleteFunc(slices.Clone(l.Open), func(i Item) bool { return has(troubles, i) })
 	for at := range ended {
 		why, _ := find(withdrawn, ended[at])
 		ended[at].Withdrawn, ended[at].Repeats = why.Withdrawn, ended[at].Repeats || why.Repeats
 	}
-	w.forgetTold(l)
+	w.restartReported(l)
 	w.see(fresh, ended, now)
-	fresh = slices.DeleteFunc(fresh, func(i Item) bool {
-		return (l.instabilityOf(i) >= 0 || i.Kind == Unknown) && w.age("+", i, now) < Settle
-	}) // it may not last
-
-	alert := slices.ContainsFunc(fresh, func(i Item) bool { return !i.Repeats && w.age("+", i, now) >= Settle })
+	mayNotLast := func(i Item) bool {
+		return (l.instabilityOf(i) >= 0 || i.Kind == Unknown) && w.age(appeared, i, now) < Settle
+	}
+	fresh = slices.DeleteFunc(fresh, mayNotLast)
+	alert := slices.ContainsFunc(fresh, func(i Item) bool { return !i.Repeats && w.age(appeared, i, now) >= Settle })
+	justEnded := func(i Item) bool { return w.age(disappeared, i, now) < Settle }
 	waits := func(i Item) bool {
 		if i.Repeats { // it goes with the item that it repeats, and makes no message of its own later
 			return false
 		}
 		lacking := func(vm Item) bool { return vm.Kind == Unprotected && !vm.Told.Before(i.Told) && has(troubles, vm) }
-		return w.age("-", i, now) < Settle || i.Kind != Down && w.age("-", i, now) < holdTime && slices.ContainsFunc(l.Open, lacking)
+		waitsForVMs := i.Kind != Down && w.age(disappeared, i, now) < holdTime && slices.ContainsFunc(l.Open, lacking)
+		return justEnded(i) || waitsForVMs
 	}
 	resolved := slices.DeleteFunc(slices.Clone(ended), waits)
-	settling := len(distinct(fresh)) > 0 || slices.ContainsFunc(ended, func(i Item) bool { return w.age("-", i, now) < Settle })
+	settling := len(distinct(fresh)) > 0 || slices.ContainsFunc(ended, justEnded)
 	switch {
 	case alert:
-		l.tell(w.Host, now, fresh, resolved, troubles, doubts)
-	case len(distinct(resolved)) == 0 && len(distinct(ended)) > 0: // those that repeat others wait for them
+		l.postChanges(w.Host, now, fresh, resolved, troubles, doubts)
+	case len(distinct(resolved)) == 0 && len(distinct(ended)) > 0: // an item that repeats another waits for that item
 	case len(resolved) > 0 && !settling:
-		l.tell(w.Host, now, nil, resolved, troubles, doubts)
+		l.postChanges(w.Host, now, nil, resolved, troubles, doubts)
 	}
 }
 
@@ -103,7 +115,8 @@ func (w *Writer) unexcused(troubles []Item, now time.Time) (list []Item) {
 		if was {
 			planned[i.key()] = since
 		}
-		if excused := i.Excuse == Announced || i.Excuse != NoExcuse && was && now.Sub(since) < plannedTime; !excused {
+		stillExpected := i.Excuse != NoExcuse && was && now.Sub(since) < plannedTime
+		if i.Excuse != Announced && !stillExpected {
 			list = append(list, i)
 		}
 	}
@@ -111,30 +124,31 @@ func (w *Writer) unexcused(troubles []Item, now time.Time) (list []Item) {
 	return list
 }
 
-// forgetTold starts the time again for the troubles that any host has told since the last step. What is new about them
+// restartReported starts the time again for the troubles that any host has reported since the last step. What is new about them
 // after that message must last for Settle by itself.
-func (w *Writer) forgetTold(l *Ledger) {
+func (w *Writer) restartReported(l *Ledger) {
 	w.seen = maps.Clone(w.seen)
 	for _, i := range l.Open {
 		if before, _ := find(w.open, i); !before.Told.Equal(i.Told) {
-			delete(w.seen, "+"+i.key())
+			delete(w.seen, appeared.key(i))
 		}
 	}
 	w.open = slices.Clone(l.Open)
 }
 
+// see notes since when each difference from the ledger has lasted, and forgets the others.
 func (w *Writer) see(fresh, ended []Item, now time.Time) {
 	seen := map[string]time.Time{}
-	for sign, list := range map[string][]Item{"+": fresh, "-": ended} {
+	for c, list := range map[change][]Item{appeared: fresh, disappeared: ended} {
 		for _, i := range list {
-			seen[sign+i.key()] = now.Add(-w.age(sign, i, now))
+			seen[c.key(i)] = now.Add(-w.age(c, i, now))
 		}
 	}
 	w.seen = seen
 }
 
-func (w *Writer) age(sign string, i Item, now time.Time) time.Duration {
-	if since, seen := w.seen[sign+i.key()]; seen {
+func (w *Writer) age(c change, i Item, now time.Time) time.Duration {
+	if since, seen := w.seen[c.key(i)]; seen {
 		return now.Sub(since)
 	}
 	return 0

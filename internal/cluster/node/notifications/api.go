@@ -32,6 +32,7 @@ func (nt *Notifier) editLedger(ctx context.Context, edit func(*notify.Ledger) er
 	return local.RetryWhile(ctx, func(err error) bool { return errors.Is(err, etcd.ErrChanged) }, func() error { return c.EditLedger(ctx, edit) })
 }
 
+// GetNotifications lists the targets, each with its waiting messages and its last error.
 func (nt *Notifier) GetNotifications(ctx context.Context) ([]client.NotificationTarget, error) {
 	list := []client.NotificationTarget{}
 	err := nt.editLedger(ctx, func(l *notify.Ledger) error {
@@ -57,8 +58,10 @@ func (nt *Notifier) GetNotifications(ctx context.Context) ([]client.Notification
 	return list, err
 }
 
+// PutNotification adds or replaces a target.
 func (nt *Notifier) PutNotification(ctx context.Context, name string, t client.NotifyTarget) (struct{}, error) {
-	if t.Name = name; !etcd.ValidName(t.Name) {
+	t.Name = name
+	if !etcd.ValidName(t.Name) {
 		return struct{}{}, api.Refuse("%.80q is not a valid name: use at most 63 letters, digits, '-', '_' and '.'", t.Name)
 	}
 	if err := t.Check(); err != nil {
@@ -68,7 +71,8 @@ func (nt *Notifier) PutNotification(ctx context.Context, name string, t client.N
 		if oldest, machines := nt.records.Newest().OldestRelease(); oldest < client.Release08 && len(machines) > 0 && t.NeedsRelease08() {
 			return api.Refuse("%s runs a release that sends no heartbeats, reminders or reports: upgrade it first", machines[0])
 		}
-		if l.Put(t); len(l.AllTargets()) > client.MaxTargets {
+		l.Put(t)
+		if len(l.AllTargets()) > client.MaxTargets {
 			return api.Refuse("a cluster has at most %d targets: remove one, or give one several recipients", client.MaxTargets)
 		}
 		return nil
@@ -87,10 +91,12 @@ func (nt *Notifier) withTarget(ctx context.Context, name string, do func(*notify
 	})
 }
 
+// DeleteNotification removes a target.
 func (nt *Notifier) DeleteNotification(ctx context.Context, name string) (struct{}, error) {
 	return struct{}{}, nt.withTarget(ctx, name, func(l *notify.Ledger, t client.NotifyTarget) { l.Remove(t.Name) })
 }
 
+// PostNotificationTest sends a test message from this host. A success ends the target's failure.
 func (nt *Notifier) PostNotificationTest(ctx context.Context, name string) (struct{}, error) {
 	var target client.NotifyTarget
 	if err := nt.withTarget(ctx, name, func(_ *notify.Ledger, t client.NotifyTarget) { target = t }); err != nil {
