@@ -13,10 +13,10 @@ import (
 // behindTime is how far an archive may lag, and how long it may have trouble, before it counts as behind.
 const behindTime = time.Minute
 
-// rivalTime is how long a second writer is reported after its last upload.
-const rivalTime = 15 * time.Minute
+// secondWriterTime is how long a second writer is reported after its last upload.
+const secondWriterTime = 15 * time.Minute
 
-// ArchiveOf says how far a VM's archive has come, or returns nil if it has none. One that is working on its first base since
+// ArchiveOf returns the status of a VM's archive, or nil if the VM has none. An archive that is working on its first base since
 // the VM has started is not behind.
 func ArchiveOf(s *registry.Snapshot, v client.VM, now time.Time) *client.ArchiveStatus {
 	name := vmspec.ArchivingOf(v.Spec).Name
@@ -40,9 +40,12 @@ func ArchiveOf(s *registry.Snapshot, v client.VM, now time.Time) *client.Archive
 		a.Trouble, a.Behind = host+" runs an older tandem, which can't archive: upgrade it", true
 	case r.Archive == record.ID:
 		a.Saved, a.Base, a.Copied, a.Trouble = r.Saved, r.Base, r.Copied, r.Trouble
-		a.Behind = r.Trouble != "" && now.Sub(r.Since) > behindTime || r.Last != 0 && now.Sub(r.Saved) > behindTime+record.UploadEvery()
 		a.Proven, a.Traffic, a.Risks = r.Proven, r.Traffic, risksOf(s, v.Name, r, now)
-		a.Behind = a.Behind || r.Damage != "" && now.Sub(r.Proven) > behindTime+record.UploadEvery()
+		limit := behindTime + record.UploadEvery()
+		fails := r.Trouble != "" && now.Sub(r.Since) > behindTime
+		lags := r.Last != 0 && now.Sub(r.Saved) > limit
+		damaged := r.Damage != "" && now.Sub(r.Proven) > limit
+		a.Behind = fails || lags || damaged
 	}
 	if check.Lacks != "" {
 		a.Risks = append(a.Risks, client.ArchiveRisk{Kind: client.RiskLostMoments, Text: check.Lacks})
@@ -58,11 +61,12 @@ func risksOf(s *registry.Snapshot, vm string, r registry.Archived, now time.Time
 		}
 	}
 	add(r.Damage != "", client.RiskDamage, "the latest moment can't be restored: "+r.Damage)
-	add(now.Sub(r.Rival) < rivalTime, client.RiskSecondWriter, "another VM with this name has written to the archive too: make sure that only one runs, and see tandem archive history "+vm)
+	add(now.Sub(r.Rival) < secondWriterTime, client.RiskSecondWriter, "another VM with this name has written to the archive too: make sure that only one runs, and see tandem archive history "+vm)
 	add(r.Clock != "", client.RiskClock, r.Clock)
+	works := r.Trouble == "" && r.Damage == ""
 	for _, host := range s.Nodes {
 		other := s.Alive[host.Name].Archived[vm]
-		add(other.Archive == r.Archive && other.Unready != "" && r.Trouble == "" && r.Damage == "", client.RiskUnreadyHost,
+		add(works && other.Archive == r.Archive && other.Unready != "", client.RiskUnreadyHost,
 			host.Name+" could not continue the history after a failover: "+other.Unready)
 	}
 	return list

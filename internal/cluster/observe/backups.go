@@ -52,31 +52,35 @@ func observeBackups(s *registry.Snapshot, vm string, in *cluster.Instance) {
 		in.Backup, in.More = all[0], all[1:]
 	}
 	for _, h := range s.Nodes {
-		if c := copies[h.Name]; c.Alive && c.Token != cl.Owner && c.SeveralBackups && c.Role == RoleBackup && mayClaim(c.State) {
+		c := copies[h.Name]
+		isBackup := c.Alive && c.Token != cl.Owner && c.Role == RoleBackup
+		if isBackup && c.SeveralBackups && mayClaim(c.State) {
 			in.Claimants = append(in.Claimants, h.Name)
 		}
 	}
 }
 
 // Dismissed lists the backups that still run although their orders were withdrawn. The planner has no use for them,
-// but their hosts are not free yet. Once the primary has claimed the next epoch, the instance itself has them.
+// but their hosts are not free yet. Once the primary has claimed the next epoch, the planner's Instance lists them itself.
 func Dismissed(s *registry.Snapshot, in cluster.Instance) (list []cluster.Copy) {
 	for _, h := range s.Nodes {
 		_, up := s.Alive[h.Name]
 		known := slices.ContainsFunc(in.Copies(), func(c cluster.Copy) bool { return c.Host == h.Name })
-		if c := s.Copies[in.VM][h.Name]; up && !known && c.Alive && c.Role == RoleBackup {
+		c := s.Copies[in.VM][h.Name]
+		runsBackup := up && c.Alive && c.Role == RoleBackup
+		if runsBackup && !known {
 			list = append(list, cluster.Copy{Host: h.Name, State: cluster.Lost})
 		}
 	}
 	return list
 }
 
-// mayClaim reports the states of a backup that has been activated and is not the primary yet.
+// mayClaim reports whether a state belongs to a backup that has been activated and is not the primary yet.
 func mayClaim(state string) bool {
 	return slices.Contains([]string{control.Replaying, control.Draining, control.Claiming, control.Rejoining, control.Fencing}, state)
 }
 
-// BackupOf returns the copy that an order stands for. It is NoCopy if a former primary gave the order, and the present one has
+// BackupOf returns the copy that an order stands for. It is NoCopy if a former primary gave the order, and the present primary has
 // not kept that backup.
 func BackupOf(cl registry.Claim, st registry.State, b registry.Backup, copies map[string]registry.Copy) cluster.Copy {
 	named := cl.Names(b.Token)
@@ -85,26 +89,32 @@ func BackupOf(cl registry.Claim, st registry.State, b registry.Backup, copies ma
 	}
 	c, p := copies[b.Host], copies[cl.Node]
 	out := cluster.Copy{Host: b.Host, State: cluster.Cloning}
-	switch ours := c.Token == b.Token; {
-	case ours && !c.Alive && c.End == control.EndOff:
+	started := c.Token == b.Token // the host's report is about the copy of this order
+	neverStarted := !started && !c.Alive && (c.Epoch <= b.Epoch || c.Role == RoleBackup)
+	primaryOff := p.Token == cl.Owner && !p.Alive && p.End == control.EndOff
+	activated := started && mayClaim(c.State)
+	claimsAlone := c.State == control.Claiming && !named && len(st.More) == 0
+	stillJoining := b.Additional && !b.Ready && !named
+	switch {
+	case started && !c.Alive && c.End == control.EndOff:
 		out.State = cluster.PoweredOff
-	case !ours && !c.Alive && (c.Epoch <= b.Epoch || c.Role == RoleBackup) && b.Over == "" && p.Token == cl.Owner && !p.Alive && p.End == control.EndOff:
-		out.State = cluster.PoweredOff // the VM was stopped before its host had started it
-	case ours && !c.Alive:
+	case neverStarted && b.Over == "" && primaryOff:
+		out.State = cluster.PoweredOff // the VM was stopped before the backup's host had started the backup
+	case started && !c.Alive:
 		out.State = cluster.Dead
 	case !b.Stands(cl): // the primary goes on without it
 		out.State = cluster.Lost
-	case ours && mayClaim(c.State) && b.Additional && !b.Ready && !named:
+	case activated && stillJoining:
 		out.State = cluster.Syncing // until the primary says that the other backups know it
-	case ours && mayClaim(c.State) && (c.State != control.Claiming || named || len(st.More) > 0):
-		out.State = cluster.Protected // or its primary is lost, and it goes on or knows better
+	case activated && !claimsAlone:
+		out.State = cluster.Protected // also while it takes over from a lost primary, or rejoins the winner
 	case b.Reached, p.Token == cl.Owner && p.State == control.Syncing:
 		out.State = cluster.Syncing
 	}
 	return out
 }
 
-// FollowerState is the state of one backup by its primary's status, or "" if the primary does not list it.
+// FollowerState returns the state of one backup according to its primary, or "" if the primary does not list it.
 func FollowerState(primary control.Status, token string) string {
 	for _, f := range primary.Backups {
 		if f.Owner == token {

@@ -47,7 +47,7 @@ func DiskCopies(s *registry.Snapshot, v client.VM) (list []client.DiskCopy) {
 	if len(disks) == 0 {
 		return nil
 	}
-	waits := !slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return d.Has(specs.FlushOne) })
+	flushesBoth := !slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return d.Has(specs.FlushOne) })
 	for _, h := range s.Nodes {
 		files := s.Storage[h.Name].VMs[v.Name]
 		_, up := s.Alive[h.Name]
@@ -59,8 +59,10 @@ func DiskCopies(s *registry.Snapshot, v client.VM) (list []client.DiskCopy) {
 		if up {
 			backup = in.BackupOn(h.Name)
 		}
-		switch primary := s.Copies[v.Name][cl.Node]; {
-		case files.Current(cl, disks), h.Name == cl.Node && primary.Token == cl.Owner && primary.Alive, backup == cluster.Protected && waits:
+		primary := s.Copies[v.Name][cl.Node]
+		runsPrimary := h.Name == cl.Node && primary.Token == cl.Owner && primary.Alive
+		switch {
+		case files.Current(cl, disks), runsPrimary, backup == cluster.Protected && flushesBoth:
 			c.State = client.DiskCurrent // the report of the mark may follow in a moment
 		case backup == cluster.Protected:
 			c.State = client.DiskFollowing
@@ -110,7 +112,7 @@ func CheckDeletable(v client.VM) error {
 		Err: fmt.Errorf("%s has deletion protection, and this would destroy its data: if you mean that, first run 'tandem set %s --deletion-protection=false'", v.Name, v.Name)}
 }
 
-// FillingState describes the progress of a filling.
+// FillingState describes the progress of a clone or a restore that copies a VM's disks.
 func FillingState(f *registry.Filling) string {
 	if f.Over != "" && f.Intact {
 		return "its disks are unchanged, because they could not be filled from " + f.From + ": " + f.Over
@@ -128,7 +130,7 @@ func DetachedHosts(s *registry.Snapshot, d client.DetachedDisk) []string {
 
 const (
 	defaultVerifyEvery = 30 * 24 * time.Hour
-	// VerifyAgain is the time before a VM's first verification, and before one that was aborted is repeated.
+	// VerifyAgain is the time before a VM's first verification, and before an aborted verification is repeated.
 	VerifyAgain = time.Hour
 )
 
@@ -138,21 +140,22 @@ func VerificationOf(s *registry.Snapshot, v client.VM) *client.Verification {
 		return nil
 	}
 	r := s.Verification(v)
-	told := &client.Verification{Rate: cmp.Or(r.Rate, checksum.DefaultVerifyRate), Newest: r.Newest, Completed: r.Completed,
+	info := &client.Verification{Rate: cmp.Or(r.Rate, checksum.DefaultVerifyRate), Newest: r.Newest, Completed: r.Completed,
 		IsDefault: r.Every == 0 && !r.Never && r.Rate == 0}
 	if !r.Never {
-		told.Every, told.Next = cmp.Or(r.Every, int64(defaultVerifyEvery/time.Second)), r.Next
+		info.Every, info.Next = cmp.Or(r.Every, int64(defaultVerifyEvery/time.Second)), r.Next
 	}
 	cl := s.Claims[v.Name]
-	if run := r.Newest; run != nil && run.Running && (run.Owner != cl.Owner || !s.Copies[v.Name][cl.Node].Alive) {
+	isLive := func(owner string) bool { return owner == cl.Owner && s.Copies[v.Name][cl.Node].Alive }
+	if run := r.Newest; run != nil && run.Running && !isLive(run.Owner) {
 		aborted := *run
 		aborted.Running, aborted.Error = false, "the VM has stopped or moved"
-		told.Newest = &aborted
+		info.Newest = &aborted
 	}
-	return told
+	return info
 }
 
-// CurrentHosts are the hosts from whose copies of its replicated disks a VM may boot.
+// CurrentHosts returns the hosts from whose copies of its replicated disks a VM may boot. registry.DiskFiles.Current argues the rule.
 func CurrentHosts(s *registry.Snapshot, v client.VM) (hosts []string) {
 	disks := specs.ReplicatedDisks(v.Spec)
 	for _, h := range s.Nodes {
@@ -195,8 +198,8 @@ func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 		text, remedy, WrittenAt(s.Storage[best].VMs[v.Name].Written), v.Name, best)
 }
 
-// BestStaleHost returns the one of some hosts whose copy of a VM's disks loses least, or "" if none has one. A whole copy
-// comes first, then one from a time that the records lack, and then the one that was written last.
+// BestStaleHost returns the host whose copy of a VM's disks loses least, or "" if none of the hosts has a copy. A complete copy
+// is preferred, then a copy from a time that the records lack, and then the copy that was written last.
 func BestStaleHost(s *registry.Snapshot, v client.VM, hosts []string) string {
 	files, newest := func(host string) registry.DiskFiles { return s.Storage[host].VMs[v.Name] }, newestCopy(s, v)
 	hosts = slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return !files(host).HasAll(specs.ReplicatedDisks(v.Spec)) })
@@ -240,7 +243,7 @@ func WrittenAt(t time.Time) string {
 	return t.Local().Format(time.DateTime + " MST")
 }
 
-// SetAsideCopies tells of the copies of a VM's disks that were set aside, until they are deleted or adopted.
+// SetAsideCopies describes the copies of a VM's disks that were set aside, until they are deleted or adopted.
 func SetAsideCopies(s *registry.Snapshot, vm string) (text string) {
 	for _, h := range s.Nodes {
 		disks := s.Storage[h.Name].VMs[vm].Disks
@@ -262,12 +265,14 @@ func ObserveDisks(s *registry.Snapshot, v client.VM, want *cluster.VM, in *clust
 	in.Replicated, in.Disks, in.Stored = true, CurrentHosts(s, v), map[string]int64{}
 	for _, h := range s.Nodes {
 		used := Bounded(s.Storage[h.Name].VMs[v.Name].Used(disks))
-		if in.Stored[h.Name] = used; slices.Contains(in.Disks, h.Name) {
+		in.Stored[h.Name] = used
+		if slices.Contains(in.Disks, h.Name) {
 			want.Space = max(want.Space, used)
 		}
 	}
 }
 
+// Bounded converts a reported size to the planner's range.
 func Bounded(bytes uint64) int64 { return int64(min(bytes, cluster.MaxSpace)) }
 
 // CheckNotInUse refuses a replicated disk that is being attached, or that a running copy has open, whatever the VM's definition says.

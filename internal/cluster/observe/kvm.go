@@ -17,7 +17,7 @@ import (
 // KVMLabel is the label of hosts that have KVM, and of VMs that need it.
 const KVMLabel = "KVM"
 
-// modelLabel is the same for the hosts that can provide a CPU model, and a VM that needs it.
+// modelLabel is the label of hosts that can provide a CPU model, and of VMs that need it.
 func modelLabel(model string) string { return "CPU model " + model }
 
 // kvmOf returns what a host's KVM provides.
@@ -26,11 +26,12 @@ func kvmOf(a registry.Alive) (h cpumodel.Host, ok bool) {
 	return cpumodel.Host{Model: model, ScalesTSC: a.ScalesTSC}, err == nil
 }
 
-// NeedCPUModel confines a VM on KVM to the hosts that can provide its CPU model. That is the one which its guest has
-// seen, for as long as it runs. Unless its settings name one, it gets another whenever it boots.
+// NeedCPUModel confines a VM on KVM to the hosts that can provide its CPU model. A running guest needs the model that it has
+// booted with. The model is chosen again at each boot, unless the VM's settings name one.
 func NeedCPUModel(s *registry.Snapshot, v client.VM, in cluster.Instance, vm *cluster.VM, hosts []cluster.Host) {
 	text := v.Spec.CPUModel
-	if p := in.Primary.State; p != cluster.NoCopy && p != cluster.PoweredOff && (p != cluster.Dead || in.Count(cluster.Protected) > 0) {
+	failsOver := in.Primary.State == cluster.Dead && in.Count(cluster.Protected) > 0
+	if IsThere(in.Primary) || failsOver {
 		text = s.States[v.Name].CPUModel
 	}
 	model, err := cpumodel.Parse(text)

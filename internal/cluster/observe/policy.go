@@ -8,7 +8,7 @@ import (
 )
 
 // PolicyOf returns the planner's policy. Each server plans by itself and carries out only its own actions, so all must come to the
-// same plan. While one of them does not count the growth of copies, no other does.
+// same plan. So while an older server ignores the growth of copies' memory, all servers ignore it.
 func PolicyOf(s *registry.Snapshot) cluster.Policy {
 	p := cluster.DefaultPolicy()
 	for _, h := range s.Nodes {
@@ -28,7 +28,7 @@ func IsNew(s *registry.Snapshot, vm string) bool {
 	return s.States[vm].Epoch == 0 && s.Claims[vm].Epoch < RestoreEpochs
 }
 
-// RoomOn returns the bytes that a server has for a VM's first start. Its report of free memory counts only the least that its copies use.
+// RoomOn returns the bytes that a server has for a VM's first start. Its report of free memory does not include the room that its copies need to grow.
 func RoomOn(s *registry.Snapshot, host string) int64 {
 	p, room := PolicyOf(s), s.Alive[host].Free
 	for _, v := range s.VMs {

@@ -10,20 +10,20 @@ import (
 	"tandem/internal/cluster/vmspec"
 )
 
-// longestTimeout is as far as false alarms raise a timeout.
+// longestTimeout is the limit to which false alarms raise a timeout.
 const longestTimeout = 2400 * time.Millisecond
 
-// TimersOf returns the timers that a VM should run with. After many false alarms they are at least the default ones, and
+// TimersOf returns the timers that a VM should run with. After many false alarms they are at least the defaults, and
 // each alarm doubles the timeout.
 func TimersOf(s client.Spec, a registry.Alarms) vmspec.Timers {
-	t, usual := vmspec.TimersOf(s), vmspec.TimersOf(client.Spec{})
+	t, defaults := vmspec.TimersOf(s), vmspec.TimersOf(client.Spec{})
 	if !a.AreMany(t.Timeout) {
 		return t
 	}
 	for n := registry.ToleratedAlarms; n < a.Count && t.Timeout < longestTimeout; n++ {
-		t.Timeout = min(max(2*t.Timeout, usual.Timeout), longestTimeout)
+		t.Timeout = min(max(2*t.Timeout, defaults.Timeout), longestTimeout)
 	}
-	t.MaxLag, t.Failover = max(t.MaxLag, usual.MaxLag), max(t.Failover, t.Timeout/3*5)
+	t.MaxLag, t.Failover = max(t.MaxLag, defaults.MaxLag), max(t.Failover, t.Timeout/3*5)
 	return t
 }
 

@@ -36,7 +36,8 @@ func (r AddressAgents) MapSecrets(f func(string) string) SecretHolder {
 // Open returns the agent with its secrets.
 func (a AddressAgent) Open(unseal func(string) (string, error)) (client.AddressAgent, error) {
 	whole := a.Public
-	if whole.Secrets = nil; a.Sealed == "" {
+	whole.Secrets = nil
+	if a.Sealed == "" {
 		return whole, nil
 	}
 	text, err := unseal(a.Sealed)
@@ -46,7 +47,7 @@ func (a AddressAgent) Open(unseal func(string) (string, error)) (client.AddressA
 	return whole, err
 }
 
-// AgentsOf returns a VM's address agents, also those of addresses that it no longer has. The list must not be modified.
+// AgentsOf returns a VM's address agents, including the agents of addresses that it no longer has. The list must not be modified.
 func (s *Snapshot) AgentsOf(v client.VM) []AddressAgent {
 	if r := s.AddressAgents[v.Name]; r.Made.Equal(v.Made) {
 		return r.Agents

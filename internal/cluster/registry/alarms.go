@@ -7,10 +7,10 @@ import "time"
 // Alarms counts a VM's false alarms: the times that a copy which was still running has been taken for dead.
 type Alarms struct {
 	Count   int           `json:"count"`
-	Timeout time.Duration `json:"timeout_ns"` // of the VM's settings; the alarms do not count for another one
-	Epoch   uint64        `json:"epoch"`      // that the last one began
+	Timeout time.Duration `json:"timeout_ns"` // the VM's setting when they were counted; they do not count for another timeout
+	Epoch   uint64        `json:"epoch"`      // the epoch that began with the last alarm
 	Host    string        `json:"host"`       // whose copy was then taken for dead
-	// Unrest is when there last was an alarm, or a delay that would have been one, as Unix time.
+	// Unrest is the Unix time of the last alarm, or of the last delay that would have caused one.
 	Unrest int64 `json:"unrest"`
 }
 

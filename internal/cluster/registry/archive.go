@@ -8,7 +8,7 @@ import (
 	"tandem/client"
 )
 
-// Archive is a place for the history of VMs, with all that it takes to use it.
+// Archive is a place for the history of VMs, with its credentials and settings.
 type Archive struct {
 	ID         string `json:"id"` // stays while the address and the key do
 	Address    string `json:"address"`
@@ -32,7 +32,7 @@ func (a Archive) UploadEvery() time.Duration { return time.Duration(max(a.Interv
 type Archived struct {
 	Archive string    `json:"archive"` // its ID
 	Run     uint64    `json:"run"`
-	Last    uint64    `json:"last,omitempty"` // the archive has the log up to this entry; 0 unless the log goes on from there
+	Last    uint64    `json:"last,omitempty"` // the archive has the log up to this entry; 0 unless the log continues from there
 	Saved   time.Time `json:"saved,omitzero"`
 	Base    time.Time `json:"base,omitzero"`
 	Copied  uint64    `json:"copied,omitempty"`
@@ -48,13 +48,13 @@ type Archived struct {
 	Waiting time.Time             `json:"waiting,omitzero"`  // since when it has log of an earlier primary to upload
 }
 
-// ArchiveCheck is kept beside a VM (beside.go): when a restore from its archive is rehearsed, and what came of it.
+// ArchiveCheck records the last rehearsal of a restore from a VM's archive. It is kept beside the VM's record (beside.go).
 type ArchiveCheck struct {
 	Made    time.Time `json:"made"` // VM.Made
 	Began   time.Time `json:"began,omitzero"`
 	Ended   time.Time `json:"ended,omitzero"`
 	Error   string    `json:"error,omitempty"`
-	Damaged time.Time `json:"damaged,omitzero"` // when damage was last found; no base builds on one from before
+	Damaged time.Time `json:"damaged,omitzero"` // when damage was last found; no new base builds on an earlier base
 	Lacks   string    `json:"lacks,omitempty"`  // which older moments can't be restored, and why
 }
 

@@ -38,7 +38,8 @@ func (b Backup) Stands(cl Claim) bool {
 	case cl.Names(b.Token):
 		return true
 	}
-	return b.Owner == cl.Owner && (b.Epoch >= cl.Epoch || b.Additional && !b.Ready)
+	stillJoining := b.Additional && !b.Ready
+	return b.Owner == cl.Owner && (b.Epoch >= cl.Epoch || stillJoining)
 }
 
 // Names reports whether the claim kept the backup with a token.

@@ -9,27 +9,27 @@ import (
 	"tandem/client"
 )
 
-// Of a VM there are records beside its own: a node of an older version writes a VM again without
-// the fields that it doesn't know, and leaves these alone. It leaves them behind, too, as it deletes
-// the VM: Made tells whether they are of the one that there is now.
+// Some state of a VM is kept in records beside the VM's own record. An older daemon would drop unknown fields when it rewrites
+// the VM's record, but it leaves these records alone. It also leaves them behind when it deletes the VM. So each has the
+// field Made, which shows whether it belongs to the VM that has the name now.
 
-// Filling is how the disks of a VM get what they shall hold.
+// Filling is the progress of a clone or a restore that copies data into a VM's disks.
 type Filling struct {
 	Made  time.Time `json:"made"`           // VM.Made
-	From  string    `json:"from"`           // for people
-	Node  string    `json:"node"`           // whose daemon does it
-	Boot  string    `json:"boot"`           // Alive.Boot of that: another one knows nothing of it
-	Task  string    `json:"task,omitempty"` // of which this is a view; it outlives the daemon
+	From  string    `json:"from"`           // describes the source for people
+	Node  string    `json:"node"`           // the host whose daemon copies the data
+	Boot  string    `json:"boot"`           // Alive.Boot of that daemon; without a Task, a restart of the daemon ends the work
+	Task  string    `json:"task,omitempty"` // the task whose progress this record shows; a task outlives the daemon
 	Start bool      `json:"start,omitempty"`
 	Size  uint64    `json:"size"` // bytes
 	Done  uint64    `json:"done"`
-	Over  string    `json:"over,omitempty"` // why it was given up: the disks are not whole
-	New   []string  `json:"new,omitempty"`  // disks that were made with the VM, and go with it then
+	Over  string    `json:"over,omitempty"` // why the work was given up
+	New   []string  `json:"new,omitempty"`  // the disks that were created with the VM, and are deleted with it after a failure
 
-	// The VM goes on from a snapshot that the node has, not from a boot, if it is started in the epoch after this one.
-	Resume string `json:"resume,omitempty"` // its name
+	// If the VM is started in the epoch after Epoch, it resumes from a snapshot on Node instead of booting.
+	Resume string `json:"resume,omitempty"` // the snapshot's name
 	Epoch  uint64 `json:"epoch,omitempty"`
-	Whole  bool   `json:"whole,omitempty"` // the disks are; the record is there for that start, or to report a failure
+	Whole  bool   `json:"whole,omitempty"` // the disks are complete; the record stays for that start, or to report a failure
 
 	// The snapshot that is being read, which a schedule must not delete.
 	Of       string `json:"of,omitempty"`
@@ -40,13 +40,13 @@ type Filling struct {
 	Ended   int64 `json:"ended,omitempty"`   // Unix time of the failure, or else of the last progress
 }
 
-// Schedule has snapshots of a VM taken by themselves.
+// Schedule is a VM's schedule of automatic snapshots.
 type Schedule struct {
 	Made    time.Time `json:"made"`            // VM.Made
-	Every   int64     `json:"every_seconds"`   // between two
-	Keep    int       `json:"keep"`            // of these; older ones are deleted
-	Next    time.Time `json:"next"`            // when the next one is due
-	Taken   []string  `json:"taken,omitempty"` // names of those that it has, the oldest first
+	Every   int64     `json:"every_seconds"`   // the time between two snapshots
+	Keep    int       `json:"keep"`            // how many scheduled snapshots are kept; older ones are deleted
+	Next    time.Time `json:"next"`            // when the next snapshot is due
+	Taken   []string  `json:"taken,omitempty"` // the names of the scheduled snapshots, the oldest first
 	Trouble string    `json:"trouble,omitempty"`
 }
 
@@ -55,7 +55,7 @@ type Template struct {
 	Made time.Time `json:"made"` // VM.Made
 }
 
-// Beside are the records beside those of VMs, by VM.
+// Beside holds the records that are kept beside the VMs' own records, by VM.
 type Beside struct {
 	Fillings  map[string]Filling
 	Schedules map[string]Schedule
@@ -69,7 +69,7 @@ type Beside struct {
 	AddressAgents map[string]AddressAgents
 }
 
-// Filling returns how a VM's disks are being filled, nil if they are not.
+// Filling returns the clone or restore that keeps a VM from starting, because it is in progress or has left the disks incomplete. Otherwise it returns nil.
 func (s *Snapshot) Filling(v client.VM) *Filling {
 	if f := s.lastFilling(v); f != nil && !f.Whole && (f.Over == "" || !f.Intact) {
 		return f
@@ -86,9 +86,10 @@ func (s *Snapshot) FailedRestore(v client.VM) *Filling {
 	return nil
 }
 
+// lastFilling returns a VM's record, and marks it as given up if no daemon is working on it any more.
 func (s *Snapshot) lastFilling(v client.VM) *Filling {
-	f, is := s.Fillings[v.Name]
-	if !is || !f.Made.Equal(v.Made) {
+	f, exists := s.Fillings[v.Name]
+	if !exists || !f.Made.Equal(v.Made) {
 		return nil
 	}
 	if _, runs := s.Task(f.Task); runs {
@@ -96,14 +97,16 @@ func (s *Snapshot) lastFilling(v client.VM) *Filling {
 	}
 	node, member := s.Node(f.Node)
 	a, heard := s.Alive[f.Node]
-	if f.Over == "" && !f.Whole && (f.Task != "" || !member || node.Dead != "" || heard && a.Boot != f.Boot) {
+	daemonGone := !member || node.Dead != "" || heard && a.Boot != f.Boot
+	abandoned := f.Task != "" || daemonGone // a task has ended if it is not in the records
+	if f.Over == "" && !f.Whole && abandoned {
 		f.Over = "the daemon on " + f.Node + " stopped before it had finished"
 	}
 	return &f
 }
 
-// Resume returns the snapshot that a VM goes on from when it is started, and the node that has it; empty for none. Once
-// it was started its disks hold something else.
+// Resume returns the snapshot from which a VM resumes at its next start, and the host that has it. Both are empty if the VM
+// boots instead. The snapshot counts only for the first start, because the disks no longer match it afterwards.
 func (s *Snapshot) Resume(v client.VM) (name, node string) {
 	f := s.Fillings[v.Name]
 	if !f.Whole || !f.Made.Equal(v.Made) || f.Epoch != s.Claims[v.Name].Epoch {
@@ -117,21 +120,23 @@ func (s *Snapshot) ReadsSnapshot(vm, name string) bool {
 	return slices.ContainsFunc(s.VMs, func(v client.VM) bool {
 		resume, _ := s.Resume(v)
 		f := s.Filling(v)
-		return v.Name == vm && resume == name || f != nil && f.Of == vm && f.Snapshot == name
+		resumesFromIt := v.Name == vm && resume == name
+		isFilledFromIt := f != nil && f.Of == vm && f.Snapshot == name
+		return resumesFromIt || isFilledFromIt
 	})
 }
 
-// Schedule returns when snapshots of a VM are taken, nil for never.
+// Schedule returns a VM's schedule of snapshots, or nil if it has none.
 func (s *Snapshot) Schedule(v client.VM) *Schedule {
-	c, is := s.Schedules[v.Name]
-	if !is || !c.Made.Equal(v.Made) {
+	c, exists := s.Schedules[v.Name]
+	if !exists || !c.Made.Equal(v.Made) {
 		return nil
 	}
 	return &c
 }
 
-// Template reports whether a VM is one that others are cloned from.
+// Template reports whether a VM is a template.
 func (s *Snapshot) Template(v client.VM) bool {
-	t, is := s.Templates[v.Name]
-	return is && t.Made.Equal(v.Made)
+	t, exists := s.Templates[v.Name]
+	return exists && t.Made.Equal(v.Made)
 }

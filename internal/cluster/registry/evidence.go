@@ -9,15 +9,15 @@ import (
 	"tandem/client"
 )
 
-// Evidence is what one host has lately seen of one VM, by trying the real thing. It is part of the host's Report.
+// Evidence is what one host has recently found out about one VM by testing it. It is part of the host's Report.
 type Evidence struct {
 	Token    string    `json:"token,omitempty"`  // of the copy that has rehearsed
 	Former   bool      `json:"former,omitempty"` // that copy has ended, and a rehearsal had failed
 	Owner    string    `json:"owner,omitempty"`  // the primary's token when the guest was asked
 	Findings []Finding `json:"findings,omitempty"`
-	More     []Finding `json:"more,omitempty"` // those that a daemon of release 0.5 would misread
+	More     []Finding `json:"more,omitempty"` // the findings that a daemon of release 0.5 would misread
 
-	// Addresses are where the guest should answer, by the word of its primary on this host.
+	// Addresses are where the guest should answer, according to its primary on this host.
 	Addresses []GuestAddress `json:"addresses,omitempty"`
 }
 
@@ -60,13 +60,13 @@ type Finding struct {
 	Check   string `json:"check,omitempty"`   // of TestCheck: its name
 	Setting string `json:"setting,omitempty"` // of TestCheck: a digest of its text
 	Overdue bool   `json:"overdue,omitempty"` // of TestCheck and TestPort: it has been failing for long enough to reboot the guest
-	Expired bool   `json:"expired,omitempty"` // and for the VM's start timeout too
+	Expired bool   `json:"expired,omitempty"` // it has also been failing for the VM's start timeout
 
 	Responders []string     `json:"responders,omitempty"` // of TestFrames: the machines that have ever answered
 	OnlySmall  bool         `json:"only_small,omitempty"` // of TestFrames: small ones pass
 	Answering  []netip.Addr `json:"answering,omitempty"`  // of TestAddress
 	Earlier    bool         `json:"earlier,omitempty"`    // the guest has answered only before its last failover or move; if it is pending, before its last crash or reset
-	Refused    bool         `json:"refused,omitempty"`    // of TestPort and TestCheck: the guest itself has said no
+	Refused    bool         `json:"refused,omitempty"`    // of TestPort and TestCheck: the guest has refused the connection or given a wrong answer
 	Routed     bool         `json:"routed,omitempty"`     // of TestPort, and of TestAddress at a routed card: the host has no address in the guest's subnet
 	Station    Station      `json:"station,omitzero"`     // the neighbour that has answered, or the machine that fails TestUnique
 }
@@ -109,7 +109,7 @@ func (e Evidence) All(yield func(Finding) bool) {
 func (e Evidence) Find(t client.Test, in Segment) Finding {
 	for _, list := range [...][]Finding{e.Findings, e.More} {
 		for at := range list {
-			if f := &list[at]; f.Test == t && (t == client.TestPort || f.Card == in.Card && f.VLAN == in.VLAN) {
+			if f := &list[at]; f.Test == t && (t == client.TestPort || f.Segment() == in) {
 				return *f
 			}
 		}

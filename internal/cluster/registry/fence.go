@@ -55,16 +55,16 @@ type FenceRehearsal struct {
 	Trouble string `json:"trouble,omitempty"`
 
 	Pause   time.Duration `json:"pause_ns,omitempty"` // see tiebreak.Server.Outlook
-	TooSlow bool          `json:"too_slow,omitempty"` // the opposite of its timely
+	TooSlow bool          `json:"too_slow,omitempty"` // an order would come too late for the other server
 }
 
 // FenceOrder is the last thing that a server has done or learned through the other server's fence device.
 type FenceOrder struct {
 	Host    string    `json:"host"` // the other server
 	At      time.Time `json:"at"`
-	Given   bool      `json:"given,omitempty"`   // an order to switch it off
+	Given   bool      `json:"given,omitempty"`   // this server has ordered the device to switch it off
 	Off     bool      `json:"off,omitempty"`     // it is confirmed to be off
-	Trouble string    `json:"trouble,omitempty"` // why it is not
+	Trouble string    `json:"trouble,omitempty"` // why that is not confirmed
 }
 
 // Text says what a server has done.

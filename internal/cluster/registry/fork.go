@@ -9,6 +9,21 @@ import (
 	"tandem/client"
 )
 
+// This file decides whether a host's copy of a VM's disks may be overwritten after a fork.
+//
+// The rule: a copy is overwritten or deleted only if the surviving data has all of its acknowledged writes. Otherwise it is set aside.
+//
+//  1. Each copy is marked with the claims under which it was last used, and a primary marks its copy with a new claim before it
+//     acknowledges a write that another current copy lacks. So within one history, the surviving data has all acknowledged writes of a
+//     copy with a lower epoch or the same claim (Includes).
+//  2. Each fork records the claims of the surviving data. A host compares its copy with every fork that it has not checked
+//     yet (UncheckedForks), and one fork that does not include the copy is enough to keep it.
+//  3. Epochs of two histories can't be compared. So a copy that has taken part in a fork which the records lack (IsForeign) is included
+//     only if the surviving data had that very claim (Names). And if the surviving data is foreign itself, a lower epoch proves nothing.
+//
+// This assumes that a mark is durable before the writes that depend on it, that a fork is stored before the VM continues, and that a
+// host misses at most keptForks forks. A copy without claims is incomplete or was rolled back, and is never kept.
+
 // Fork records that an operator let a VM continue from data that may not be its newest: from a stale copy, on the last
 // server, or with an etcd that was rolled back. A host that was away may then hold writes which the VM no longer has.
 type Fork struct {
@@ -18,7 +33,7 @@ type Fork struct {
 	// Foreign says that the surviving data has taken part in a fork that the records lack. That fork may have left out
 	// the writes of any earlier epoch.
 	Foreign bool `json:"foreign,omitempty"`
-	// Servers are those that the cluster had then, each with the time when it had joined. Release 0.8 did not note them.
+	// Servers are the cluster's servers at the time of the fork, each with the time when it had joined. Release 0.8 did not note them.
 	Servers map[string]time.Time `json:"servers,omitempty"`
 }
 
@@ -30,7 +45,8 @@ func (f Fork) Includes(claims []Claim) bool {
 	}
 	// A claim with a Node is the arbiter's record, so any other attempt at its epoch has lost.
 	same := func(c Claim) bool { return c.Epoch == claims[0].Epoch && (c.Owner == claims[0].Owner || c.Node != "") }
-	return !f.Foreign && len(f.Claims) > 0 && claims[0].Epoch < f.Claims[0].Epoch || slices.ContainsFunc(f.Claims, same)
+	older := !f.Foreign && len(f.Claims) > 0 && claims[0].Epoch < f.Claims[0].Epoch
+	return older || slices.ContainsFunc(f.Claims, same)
 }
 
 // Names reports whether the surviving data was itself marked with the newest of some claims.
@@ -38,13 +54,13 @@ func (f Fork) Names(claims []Claim) bool {
 	return len(claims) == 0 || slices.ContainsFunc(f.Claims, func(c Claim) bool { return c.Epoch == claims[0].Epoch && c.Owner == claims[0].Owner })
 }
 
-// Forks is kept beside a VM (beside.go).
+// Forks lists a VM's forks. It is kept beside the VM's record (beside.go).
 type Forks struct {
 	Made time.Time `json:"made"` // VM.Made
 	List []Fork    `json:"list"` // the oldest first
 }
 
-// keptForks bounds that list. A host that has missed more forks judges its copy by those that are left.
+// keptForks bounds Forks.List. A host that has missed more forks judges its copy by the remaining ones.
 const keptForks = 16
 
 // WithFork returns a VM's record with one more fork.
@@ -63,7 +79,8 @@ func (s *Snapshot) forksOf(v client.VM) []Fork {
 // UncheckedForks returns the forks of a VM with which a host has not compared its copy yet.
 func (s *Snapshot) UncheckedForks(v client.VM, host string) []Fork {
 	list := s.forksOf(v)
-	return list[1+slices.IndexFunc(list, func(f Fork) bool { return f.ID == s.Storage[host].Checked[v.Name] }):]
+	checked := slices.IndexFunc(list, func(f Fork) bool { return f.ID == s.Storage[host].Checked[v.Name] }) // -1 if the host has checked none of them
+	return list[checked+1:]
 }
 
 // HasFork reports whether the records have a fork of a VM.
@@ -80,8 +97,7 @@ func (s *Snapshot) IsForeign(v client.VM, host string) bool {
 // MayBeNewer reports whether a host's copy of a VM's disks may hold acknowledged writes that a fork has left out.
 // Nothing may overwrite or delete such a copy.
 //
-// A foreign copy comes from another history. Its epochs were counted
-// there, so a lower one does not make it older.
+// A foreign copy comes from another history. Its epochs were counted there, so a lower epoch does not make it older.
 func (s *Snapshot) MayBeNewer(v client.VM, host string) bool {
 	claims, forks := s.Storage[host].VMs[v.Name].LastClaims(), s.UncheckedForks(v, host)
 	if s.IsForeign(v, host) {
@@ -123,8 +139,9 @@ func (s *Snapshot) Servers() map[string]time.Time {
 	return joined
 }
 
-// IsVindicated reports whether a host's doubted copies are current after all, because no other server has found its own to be newer.
+// IsVindicated reports whether the copies with which a host has continued alone are current after all. They are if they have the
+// VM's present claim, and every other server is back and has compared its own copy with the forks without finding it newer.
 func (s *Snapshot) IsVindicated(v client.VM, host string) bool {
-	doubted := DiskFiles{Claims: s.Storage[host].VMs[v.Name].Doubted}
-	return doubted.Current(s.Claims[v.Name], nil) && s.AllReturned(v, func(other string) bool { return other == host || len(s.UncheckedForks(v, other)) == 0 })
+	unconfirmed := DiskFiles{Claims: s.Storage[host].VMs[v.Name].Doubted}
+	return unconfirmed.Current(s.Claims[v.Name], nil) && s.AllReturned(v, func(other string) bool { return other == host || len(s.UncheckedForks(v, other)) == 0 })
 }

@@ -14,11 +14,11 @@ import (
 // written only when something else changes.
 type Fresh struct {
 	Revision int64 `json:"revision"` // of the stored record that it stands for
-	Serial   int64 `json:"serial"`   // tells it from the host's earlier ones
+	Serial   int64 `json:"serial"`   // distinguishes it from the host's earlier reports
 	Alive    Alive `json:"alive"`
 }
 
-// Timeless returns the record without what changes while all is well.
+// Timeless returns the record without the times and counters that keep changing while all is well.
 func (a Alive) Timeless() Alive {
 	a.Archived = maps.Clone(a.Archived)
 	for vm, r := range a.Archived {

@@ -21,7 +21,7 @@ type Report struct {
 
 	Split string `json:"split,omitempty"` // see split.Decision
 
-	Stores map[string]Space `json:"stores,omitempty"` // by address, of those that answer and tell
+	Stores map[string]Space `json:"stores,omitempty"` // by address, for the stores that answer and report their space
 	Lossy  map[string]bool  `json:"lossy,omitempty"`  // by the name of each link that it has measured: whether that loses packets
 
 	Order FenceOrder `json:"fence_order,omitzero"`
@@ -54,7 +54,7 @@ func (s Span) Overlaps(t Span) bool {
 // OutageLog is the one record through which hosts agree on outages, so that each outage becomes
 // one pair of events, however many hosts notice it.
 type OutageLog struct {
-	Outages []Outage      `json:"outages,omitempty"` // all that last, and the most recent ones that have ended
+	Outages []Outage      `json:"outages,omitempty"` // all ongoing outages, and the most recent ones that have ended
 	Unsent  []QueuedEvent `json:"unsent,omitempty"`  // events that did not fit into the last transaction
 
 	Revision int64 `json:"-"` // of etcd, in which the record was written

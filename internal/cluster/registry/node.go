@@ -9,12 +9,12 @@ import (
 	"tandem/internal/base/seal"
 )
 
-// Trust says by which CAs nodes know each other. The first one issues; others are those
-// before, for as long as some node has a certificate of them.
+// Trust lists the CAs by which the nodes authenticate each other. The first CA issues certificates. The others are
+// earlier CAs, which stay for as long as some node has a certificate from them.
 type Trust struct {
-	Round   int       `json:"round"`             // counts CAs; 0: of a cluster that was made before there was a Trust
-	CA      []byte    `json:"ca"`                // PEM, as all others
-	Vouched []byte    `json:"vouched,omitempty"` // the first, signed by the one before it, and so on
+	Round   int       `json:"round"`             // counts the CAs; 0 in a cluster that was made before this record existed
+	CA      []byte    `json:"ca"`                // PEM
+	Vouched []byte    `json:"vouched,omitempty"` // the first CA as signed by its predecessor, and so on
 	Since   time.Time `json:"since"`
 
 	// SealKey encrypts the secrets in the records. It is empty until the first rotation after an upgrade to release 0.9.
@@ -32,18 +32,18 @@ func (s *Snapshot) IsRotationDue() bool {
 	return len(s.Trust.CA) > 0 && !s.Trust.SealsSecrets() && oldest >= client.Release09
 }
 
-// Alive is what a node says of itself while it is heard.
+// Alive is a node's report of itself. The record exists while the node renews its lease in etcd.
 type Alive struct {
-	Boot     string   `json:"boot"` // its kernel's boot and its daemon's start
+	Boot     string   `json:"boot"` // changes when its kernel boots or its daemon starts
 	CPUs     int      `json:"cpus"`
 	Memory   int64    `json:"memory"`
 	Free     int64    `json:"free"`
-	Versions []uint32 `json:"versions"`         // of machines that it can run
+	Versions []uint32 `json:"versions"`         // the machine versions that it can run
 	Guests   []string `json:"guests,omitempty"` // architectures whose code it translates
 
 	HostBoot string `json:"host_boot,omitempty"` // changes when the host boots, but not when only its daemon restarts
 
-	CPUModel  string `json:"cpu_model,omitempty"` // that its KVM provides; empty: it has none
+	CPUModel  string `json:"cpu_model,omitempty"` // the model that its KVM provides; empty without KVM
 	ScalesTSC bool   `json:"scales_tsc,omitempty"`
 
 	SeveralBackups bool `json:"several_backups,omitempty"` // its daemon supports VMs with more than one backup
@@ -60,6 +60,6 @@ type Alive struct {
 	Lacks  map[string]string `json:"lacks,omitempty"`  // by VM: why it can't run a copy, such as a missing boot file or bridge
 }
 
-// ArbiterVoters is how many members etcd needs to outlive any one host: with fewer,
-// the loss of one may silence the arbiter together with a copy.
+// ArbiterVoters is how many voters etcd needs to survive the loss of any one host. With fewer,
+// one failure may take both the quorum and a copy.
 const ArbiterVoters = 3

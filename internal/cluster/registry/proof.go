@@ -12,7 +12,7 @@ import (
 )
 
 // Proof is what the cluster has learned about a VM by testing it. It outlives moves, boots and daemons, so that a
-// guest which has answered once is missed when it does not.
+// guest which has answered once counts as down when it stops answering.
 type Proof struct {
 	Made     time.Time `json:"made"`               // VM.Made
 	Networks []string  `json:"networks,omitempty"` // the settings under which it was learned
@@ -20,22 +20,22 @@ type Proof struct {
 	Port     uint16    `json:"port,omitempty"`
 
 	Boot     uint64        `json:"boot"`               // State.Epoch of the guest's last start
-	Booted   time.Time     `json:"booted,omitzero"`    // when that was first seen; zero once the guest has answered
+	Booted   time.Time     `json:"booted,omitzero"`    // when that start was first seen; zero once the guest has answered
 	Starting bool          `json:"starting,omitempty"` // it has not answered since, and still has time
 	BootTime time.Duration `json:"boot_ns,omitempty"`  // from the last start to the first answer
 	Unwell   bool          `json:"unwell,omitempty"`   // the last definite result of the guest's tests was bad
 
 	Addresses  []GuestAddress `json:"addresses,omitempty"` // at which the guest has answered
 	Neighbours []Neighbour    `json:"neighbours,omitempty"`
-	Passed     []HostTest     `json:"passed,omitempty"` // at some time
+	Passed     []HostTest     `json:"passed,omitempty"` // the tests that have passed at some time
 
 	Server   string               `json:"server,omitempty"`   // the host on which the guest was last reached
-	Serving  bool                 `json:"serving,omitempty"`  // it still is
-	Served   map[string]time.Time `json:"served,omitempty"`   // by host: when it last was there
+	Serving  bool                 `json:"serving,omitempty"`  // the guest is still reached there
+	Served   map[string]time.Time `json:"served,omitempty"`   // by host: when the guest was last reached there
 	Suspects []string             `json:"suspects,omitempty"` // hosts whose last definite result on the guest's LAN was bad
 	Barred   map[string]Bar       `json:"barred,omitempty"`   // by host
 
-	Checks   []string `json:"checks,omitempty"` // the digests of those that have passed at some time
+	Checks   []string `json:"checks,omitempty"` // the digests of the checks that have passed at some time
 	Restarts Restarts `json:"restarts,omitzero"`
 	Grace    Grace    `json:"grace,omitzero"`
 
@@ -45,7 +45,7 @@ type Proof struct {
 	Accepted []client.Doubt `json:"accepted,omitempty"`
 }
 
-// Restarts counts how often the cluster has lately rebooted or started a guest by itself.
+// Restarts counts how often the cluster has recently rebooted or started a guest by itself.
 type Restarts struct {
 	Count int       `json:"count"`
 	Last  time.Time `json:"last"`
@@ -74,7 +74,7 @@ type HostTest struct {
 
 // Bar says that a guest was cut off on a host whose rehearsals had passed. So only running there again can prove that host.
 type Bar struct {
-	HostTest           // that has shown it
+	HostTest           // the test that has shown it
 	Since    time.Time `json:"since"`
 }
 

@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package registry holds what a cluster remembers: who belongs to it, what operators want, and
-// what was done about it. Package etcd stores each record as JSON, by these names; nodes of
-// two versions read each other's, so a new field is optional, and none changes its meaning.
+// Package registry defines the records of a cluster: its members, what operators want, and what the daemons have done and
+// observed. Package etcd stores each record as JSON. Daemons of two releases read each other's records, so a new field must be
+// optional, and no field may change its name or its meaning.
 //
-//	Identity                which cluster this is
-//	Node, Alive             a host, and that it is heard (node.go)
-//	VM, Spec, Secrets       what is wanted (vm.go)
-//	Filling, Schedule, …    what is noted of a VM beside that (beside.go)
-//	Storage, Discard        which replicated disks a host has, and which are to go (storage.go)
-//	Claim, State, Copy      who has it, what was done, what is seen of its processes (vm.go)
-//	Task                    long work, and how far it has come (task.go)
-//	Backup                  an order to run a backup, and how long it stands (backups.go)
-//	Event, APIToken, Trust  what happened; who may ask; who is believed
+//	Identity              which cluster this is
+//	Alive, Trust          a host's report of itself, and the cluster's CAs (node.go)
+//	Report, Evidence      the results of a host's checks and tests (health.go, evidence.go)
+//	Claim, State, Copy    which copy owns a VM, what was done for it, and the state of its processes (vm.go)
+//	Backup                an order to run a backup, and how long it stands (vm.go, backups.go)
+//	Filling, Proof, …     further records of a VM (beside.go)
+//	Storage, Discard      which replicated disks a host has, and which are to be deleted (storage.go)
+//	Fork                  when a VM has continued from data that may be out of date (fork.go)
+//	Task                  long work and its progress (task.go)
 package registry
 
 import (
@@ -36,7 +36,7 @@ type Identity struct {
 	By         string    `json:"by,omitempty"`       // the host that began this generation
 }
 
-// Snapshot is all of a cluster at one revision. Its lists are in the order of names.
+// Snapshot has all records of a cluster at one revision. Its lists are sorted by name.
 type Snapshot struct {
 	Revision int64
 	Dumped   bool // it was read from this host's drive, so it may be old, and no host is up in it
@@ -60,7 +60,7 @@ type Snapshot struct {
 	Shutdown     *Shutdown                 // of all guests, for a power cut
 	Noted        condition.Memory          // since when conditions last, and which are muted
 	Failing      map[string]notify.Failure // by name: the targets of notifications that take no messages
-	Mods         map[string]int64          // by key: the revision in which each record was written, so that none is changed unseen
+	Mods         map[string]int64          // by key: the revision in which each record was written, for compare-and-swap
 	Stored       map[string][]byte         // by key: each record's JSON, which may have fields of a later release
 }
 
@@ -99,12 +99,12 @@ func (s *Snapshot) VM(name string) (client.VM, bool) {
 	return client.VM{}, false
 }
 
-// Free reports whether a new VM may have a name.
+// Free returns an error if a VM already has a name.
 func (s *Snapshot) Free(name string) error {
-	switch v, is := s.VM(name); {
+	switch v, exists := s.VM(name); {
 	case v.Deleted:
 		return fmt.Errorf("there is a VM %s already, which is being deleted: try again when tandem list no longer shows it", name)
-	case is:
+	case exists:
 		return fmt.Errorf("there is a VM %s already: choose another name, or tandem delete %s", name, name)
 	}
 	return nil
@@ -127,7 +127,8 @@ func (s *Snapshot) OldestRelease() (oldest client.Release, machines []string) {
 func (s *Snapshot) MeteredPeers(machine string) (names []string) {
 	self, _ := s.Node(machine)
 	for _, h := range s.Nodes {
-		if s.Options.MeteredWitness && h.Name != machine && (h.Witness || self.Witness) {
+		witnessLink := h.Name != machine && (h.Witness || self.Witness)
+		if s.Options.MeteredWitness && witnessLink {
 			names = append(names, h.Name)
 		}
 	}

@@ -36,7 +36,7 @@ func (r CheckSecrets) MapSecrets(f func(string) string) SecretHolder {
 	return r
 }
 
-// ChangeSecrets returns a copy of a record in which change has replaced each secret. Those that are empty, or for
+// ChangeSecrets returns a copy of a record in which change has replaced each secret. Secrets that are empty, or for
 // which change fails, stay as they are.
 func ChangeSecrets[T SecretHolder](record T, change func(string) (string, error)) (T, error) {
 	var failure error

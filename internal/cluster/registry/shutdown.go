@@ -9,7 +9,7 @@ type Shutdown struct {
 	VMs   []ShutDownVM      `json:"vms"`   // that are still to be started
 	Boots map[string]string `json:"boots"` // Alive.HostBoot of the servers that were up
 
-	// By is the Alive.Boot of the daemon that is shutting the guests down. It is empty once that has ended.
+	// By is the Alive.Boot of the daemon that is shutting the guests down. It is empty once the shutdown is complete.
 	By string `json:"by,omitempty"`
 
 	// Starting says that the power is back. The VMs in Awaited were started at Since, and the next ones wait for them.

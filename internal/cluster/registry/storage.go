@@ -25,9 +25,9 @@ type DiskFiles struct {
 	Disks      map[string]DiskFile `json:"disks"`                // by address
 	Claims     []Claim             `json:"claims,omitempty"`     // the copies are current while one of these is the VM's claim
 	Incomplete bool                `json:"incomplete,omitempty"` // they were being overwritten by a resynchronization
-	Written    time.Time           `json:"written,omitzero"`     // last, if no process uses them
+	Written    time.Time           `json:"written,omitzero"`     // the time of the last write; zero while a process uses them
 
-	// Doubted are the Claims that the copies had when this host continued alone. Another host may have newer copies.
+	// Doubted are the Claims that the copies had when this host continued alone. They are unconfirmed, because another host may have newer copies.
 	Doubted []Claim `json:"doubted,omitempty"`
 }
 
@@ -49,7 +49,7 @@ type DiskFile struct {
 	SetAside string `json:"set_aside,omitempty"`
 }
 
-// EarlierThan reports whether the files are an earlier state of others, as after their file system was rolled back.
+// EarlierThan reports whether the files are in an earlier state than the host has reported, as after their file system was rolled back.
 func (f DiskFiles) EarlierThan(reported DiskFiles) bool {
 	for address, d := range f.Disks {
 		if was := reported.Disks[address]; d.Series != 0 && d.Series == was.Series && d.Count < was.Count {
@@ -73,6 +73,11 @@ func (f DiskFiles) Used(disks []string) (sum uint64) {
 }
 
 // Current reports whether a VM with a claim and with some replicated disks may boot from these copies.
+//
+// The rule: the copies must be marked with the VM's present claim, in both epoch and owner. That is enough because a primary
+// wins a new claim before it acknowledges a write that another marked copy lacks, so the mark of a copy that was left behind no longer
+// matches. The owner matters because a copy is marked before its claim is decided, and may lose that claim. The rule
+// assumes that neither etcd nor the file system was rolled back: fork.go covers the first, and EarlierThan the second.
 func (f DiskFiles) Current(cl Claim, disks []string) bool {
 	return f.HasAll(disks) && slices.ContainsFunc(f.Claims, func(c Claim) bool { return c.Epoch == cl.Epoch && c.Owner == cl.Owner })
 }
@@ -88,7 +93,7 @@ func (s *Snapshot) Kept(disk string) bool {
 	return slices.ContainsFunc(s.VMs, func(v client.VM) bool { return v.Keeps(disk) })
 }
 
-// Inventory has the names of a host's whole snapshots in order, by VM. The record stays while the host is down.
+// Inventory has the sorted names of a host's complete snapshots, by VM. The record stays while the host is down.
 type Inventory map[string][]string
 
 // Has reports whether the host has a snapshot of a VM.

@@ -18,10 +18,10 @@ type Task struct {
 	Locks
 	Need Need `json:"need,omitzero"`
 
-	Work       json.RawMessage  `json:"work,omitempty"`     // what its kind must remember
+	Work       json.RawMessage  `json:"work,omitempty"`     // the state that its kind needs to continue
 	Step       string           `json:"step,omitempty"`     // the phase at which it continues; empty until its request has been accepted
 	Restarts   int              `json:"restarts,omitempty"` // of that phase
-	Outcome    client.TaskState `json:"outcome,omitempty"`  // that it gets when it is undone
+	Outcome    client.TaskState `json:"outcome,omitempty"`  // the state that it gets once it is undone
 	Updated    time.Time        `json:"updated"`            // by its host, at least once a minute
 	Generation uint64           `json:"generation"`         // Identity.Generation in which it began
 
@@ -36,20 +36,22 @@ type Locks struct {
 
 // Conflict reports whether one of two tasks changes what the other uses.
 func (l Locks) Conflict(o Locks) bool {
-	return l.Changes != "" && (l.Changes == o.Changes || l.Changes == o.Reads) || l.Reads != "" && l.Reads == o.Changes
+	changesUsed := l.Changes != "" && (l.Changes == o.Changes || l.Changes == o.Reads)
+	readsChanged := l.Reads != "" && l.Reads == o.Changes
+	return changesUsed || readsChanged
 }
 
-// Need is what a task has claimed on a host, in bytes.
+// Need is the space and the memory that a task has reserved on a host, in bytes.
 type Need struct {
 	Host      string `json:"host"`
 	Snapshots uint64 `json:"snapshots,omitempty"` // in the directory of snapshots, which it writes first
-	Disks     uint64 `json:"disks,omitempty"`     // in that of replicated disks
+	Disks     uint64 `json:"disks,omitempty"`     // in the directory of replicated disks
 	Memory    uint64 `json:"memory,omitempty"`
 
 	Stores map[string]uint64 `json:"stores,omitempty"` // for disks in stores, by their addresses; it writes these last
 }
 
-// Unwritten returns the task's claim without the space that it has already taken.
+// Unwritten returns the task's reservation without the space that it has already taken.
 func (t Task) Unwritten() Need {
 	n := t.Need
 	rest := func(bytes uint64) uint64 { return bytes - min(t.Done, bytes/100*uint64(t.Percent())) }

@@ -55,5 +55,6 @@ func (s *Snapshot) StandsAside(host string) bool {
 	goes := func(h client.Node) bool { return h.Evacuation != "" || h.Leaving() }
 	h, _ := s.Node(host)
 	partner, exists := s.Partner(host)
-	return exists && goes(h) && !goes(partner) && s.Shutdown == nil
+	partnerStays := exists && !goes(partner) && s.Shutdown == nil
+	return goes(h) && partnerStays
 }

@@ -9,7 +9,7 @@ import (
 	"tandem/client"
 )
 
-// PackVariables compresses a flash, most of which is erased.
+// PackVariables compresses the flash memory with a VM's UEFI variables, most of which is erased.
 func PackVariables(flash []byte) client.Variables {
 	if len(flash) == 0 {
 		return nil

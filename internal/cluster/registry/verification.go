@@ -8,8 +8,8 @@ import (
 	"tandem/client"
 )
 
-// Verification is kept beside a VM (beside.go): when the copies of its replicated disks are compared, and
-// what came of it. Without a record the defaults apply.
+// Verification has the schedule and the results of the verifications of a VM's replicated disks. It is kept beside the
+// VM's record (beside.go). Without a record, the defaults apply.
 type Verification struct {
 	Made      time.Time         `json:"made"`                    // VM.Made
 	Every     int64             `json:"every_seconds,omitempty"` // 0: the default

@@ -10,7 +10,7 @@ import (
 	"tandem/client"
 )
 
-// Secrets are PEM files by which a VM's replicas know each other.
+// Secrets are the PEM files with which a VM's replicas authenticate each other.
 type Secrets struct {
 	CA    []byte `json:"ca"`
 	Cert  []byte `json:"cert"`
@@ -18,7 +18,7 @@ type Secrets struct {
 	Round int    `json:"round"` // Trust.Round in which they were made
 }
 
-// Claim is a VM's record, and the node on which its owner runs.
+// Claim is the arbiter's record of a VM: the newest epoch, the token of the copy that owns it, and that copy's host.
 type Claim struct {
 	Epoch uint64 `json:"epoch"`
 	Owner string `json:"owner"`
@@ -31,7 +31,7 @@ type Claim struct {
 	Reserved bool `json:"reserved,omitempty"`
 }
 
-// State is what the executors of actions did about a VM.
+// State records what the daemons have done to carry out the planner's actions for a VM.
 type State struct {
 	Epoch    uint64   `json:"epoch"`    // of the last start
 	Revision int64    `json:"revision"` // of the desired state that was acted upon
@@ -44,7 +44,7 @@ type State struct {
 	Failures int      `json:"failures,omitempty"`
 	FailedAt int64    `json:"failed_at,omitempty"` // Unix time
 	FailedOn string   `json:"failed_on,omitempty"`
-	Laggards int      `json:"laggards,omitempty"` // backups that were dropped lately because they held the primary back
+	Laggards int      `json:"laggards,omitempty"` // backups that were dropped recently because they held the primary back
 	Alarms   Alarms   `json:"alarms,omitzero"`
 
 	// The host that did the last start, and its Alive.Boot then.
@@ -56,18 +56,18 @@ type State struct {
 // Backup is a host's order to run a backup. The owner of the epoch gives it.
 type Backup struct {
 	Host  string `json:"host"`
-	Token string `json:"token"`           // of the process to be
+	Token string `json:"token"`           // the token that the backup's process will have
 	Owner string `json:"owner"`           // the primary's token
 	Epoch uint64 `json:"epoch"`           // the primary's
 	Dial  string `json:"dial"`            // the primary's address
 	Since int64  `json:"since"`           // Unix time
 	Ready bool   `json:"ready,omitempty"` // it was protected at some time
-	Over  string `json:"over,omitempty"`  // why it is given up
+	Over  string `json:"over,omitempty"`  // why the order was given up
 	Swap  bool   `json:"swap,omitempty"`  // it takes over once it can
 
 	Additional bool `json:"additional,omitempty"` // it joins beside the backups that are there
 	Reached    bool `json:"reached,omitempty"`    // a primary with several backups has listed it
-	Lagged     bool `json:"lagged,omitempty"`     // it is over because it held the primary back
+	Lagged     bool `json:"lagged,omitempty"`     // the order was given up because the backup held the primary back
 }
 
 // Copy is a replica's process, as its node sees it.
@@ -76,7 +76,7 @@ type Copy struct {
 	Role  string `json:"role"`  // that it was started in
 	Epoch uint64 `json:"epoch"` // that it claims, or would claim
 	State string `json:"state"` // of package ft; empty: not known yet
-	// Timeout is the one that it runs with. It is 0 for a copy that can't change it.
+	// Timeout is the timeout that the copy runs with. It is 0 for a copy that can't change it.
 	Timeout time.Duration `json:"timeout_ns,omitempty"`
 	// Survived is the last epoch that was claimed against a copy on this host which was still running.
 	Survived uint64 `json:"survived,omitempty"`
@@ -90,9 +90,9 @@ type Copy struct {
 	LastEntry   uint64 `json:"last_entry,omitempty"`      // of the log, if the VM has ended in order
 	Progress    int    `json:"progress,omitempty"`        // of a clone that it sends, per mille
 	Guest       string `json:"guest,omitempty"`           // IPv4 address that the guest was seen to use
-	Program     string `json:"program,omitempty"`         // its version
+	Program     string `json:"program,omitempty"`         // the version of its program
 	Machine     uint32 `json:"machine_version,omitempty"` // that it runs
-	Trouble     string `json:"trouble,omitempty"`         // of a disk, now
+	Trouble     string `json:"trouble,omitempty"`         // the current error of a disk
 	TroubleSlot int    `json:"trouble_slot,omitempty"`    // that disk's slot plus one; see TroubledSlot
 	Unasked     bool   `json:"unasked,omitempty"`         // its guest has powered off, and nobody had asked the cluster for that
 	Crash       string `json:"crash,omitempty"`           // why its guest is down
