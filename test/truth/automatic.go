@@ -11,7 +11,7 @@ import (
 	"tandem/internal/cluster/vmspec"
 )
 
-// These make checks fail although a reset would do harm. Only the simulator knows them.
+// These actions make checks fail although a reset would do harm. The end-to-end test does not have them.
 const (
 	Recovery   Kind = "recovery" // from now on the service needs recoveryTime after each boot and each disk outage
 	HungAgent  Kind = "agent"
@@ -19,7 +19,7 @@ const (
 	Work       Kind = "work" // the operator mutes the VM and stops its service, for outageTime
 )
 
-var temptations = []Kind{Recovery, HungAgent, DiskOutage, Work}
+var falseResetCauses = []Kind{Recovery, HungAgent, DiskOutage, Work}
 
 const (
 	startTimeout = 5 * time.Minute
@@ -42,7 +42,7 @@ type automation struct {
 func Automated(sc Scenario, seed uint64) Scenario {
 	random := rand.New(rand.NewPCG(seed, 1))
 	sc.Automatic, sc.Steps = true, slices.Clone(sc.Steps)
-	for _, kind := range temptations {
+	for _, kind := range falseResetCauses {
 		if random.IntN(2) == 0 {
 			steps := append([][]Action{{{Kind: kind}}}, make([][]Action, random.IntN(7))...)
 			sc.Steps = slices.Insert(sc.Steps, 1+random.IntN(len(sc.Steps)), steps...)
@@ -58,7 +58,7 @@ func automate(s *client.Spec) {
 	}
 }
 
-func (s *simulation) tempt(kind Kind) {
+func (s *simulation) provokeReset(kind Kind) {
 	end := time.Now().Add(outageTime)
 	switch kind {
 	case Recovery:
@@ -94,7 +94,7 @@ func (s *simulation) runService() {
 	s.lan.deadService = s.lan.deadService || time.Now().Before(s.ready)
 }
 
-// isUnsettled reports whether the cluster has not had StepTime since a change that no step has made, or can't see into the guest.
+// isUnsettled reports whether the cluster has not had StepTime since the service recovered or the guest restarted, or whether the guest agent hangs.
 func (s *simulation) isUnsettled() bool {
 	return s.hungAgent || time.Since(s.ready) < StepTime || time.Since(s.restarted) < StepTime
 }
@@ -105,6 +105,6 @@ func (s *simulation) checkReset() {
 	s.require(!time.Now().Before(s.ready), "rule 6: a reset interrupts a recovery or planned work", "")
 	s.require(s.live == nil || !s.live.Guest.LinkDown, "rule 6: a guest is reset while tandem holds its link down", "")
 	unreachable := s.hungAgent && (!s.guest.ip.IsValid() || l.deadNetwork) // it serves nobody, and looks like a guest that hangs
-	s.require(l.deadService || l.hungService || l.hungGuest || unreachable, "rule 6: a guest that works is reset", "")
+	s.require(l.serviceFails() || unreachable, "rule 6: a guest that works is reset", "")
 	s.Resets, s.restarted = s.Resets+1, time.Now()
 }

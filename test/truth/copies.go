@@ -67,7 +67,8 @@ func (s *simulation) Describe(r *machines.Replica, st *control.Status) {
 	if r.Primary && time.Now().Before(s.diskBack) {
 		st.DiskTrouble, st.TroubleSlot = "it does not answer", 1
 	}
-	if r == s.live && s.guestIsUp() && !s.hungAgent && s.site.Told {
+	agentAnswers := r == s.live && s.guestIsUp() && !s.hungAgent
+	if agentAnswers && s.site.Told {
 		root := client.GuestFileSystem{MountPoint: "/", Type: "ext4", Total: 8 << 30, Free: 4 << 30}
 		if s.has(FullDisk, "") {
 			root.Free = 3 << 20
@@ -108,8 +109,10 @@ func (s *simulation) Deliver(from *machines.Machine, m notify.Message) error {
 	return nil
 }
 
+// rehearse updates the results of the test frames of the copy on machine i.
 func (s *simulation) rehearse(i int, r *control.Rehearsal, tick time.Duration) {
-	if len(r.Taps) == 0 || len(r.Taps) == 1 && s.guestTag() != 0 && len(s.guest.used) > 0 {
+	hasSentTag := s.guestTag() != 0 && len(s.guest.used) > 0
+	if len(r.Taps) == 0 || len(r.Taps) == 1 && hasSentTag {
 		r.Taps = append(r.Taps, control.TapTests{Name: "db0", VLAN: uint16(len(r.Taps)) * VLAN, MTU: 1500, Responders: map[string]float64{}})
 	}
 	for at := range r.Taps {
@@ -121,11 +124,14 @@ func (s *simulation) rehearse(i int, r *control.Rehearsal, tick time.Duration) {
 			}
 			here, there := s.lan.ports[i], s.lan.ports[other]
 			native := t.VLAN != s.guestTag() // the untagged VLAN of a trunk, which the guest does not use
-			if other != i && s.Machines[other].Runs() && !here.cluster && !there.cluster && (native || here.passes() && there.passes()) {
+			reflects, connected := other != i && s.Machines[other].Runs(), !here.cluster && !there.cluster
+			inVLAN := native || here.passes() && there.passes()
+			if reflects && connected && inVLAN {
 				t.Responders[name], t.OnlySmall, full = 0, true, full || !here.large && !there.large
 			}
 		}
-		if t.Age, t.Silent = t.Age+tick.Seconds(), t.Silent+tick.Seconds(); full {
+		t.Age, t.Silent = t.Age+tick.Seconds(), t.Silent+tick.Seconds()
+		if full {
 			t.Passed, t.Age, t.Silent, t.OnlySmall = true, 0, 0, false
 		}
 	}

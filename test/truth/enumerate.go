@@ -19,7 +19,7 @@ var happenings = [][][]Action{
 }
 
 // All returns scenarios for every site with no fault, each fault and each pair of faults, present from the start or
-// arising later, and the number of these combinations. Those that give the same LANs share a scenario, and those that
+// arising later, and the number of these combinations. Combinations that give the same LANs share a scenario, and those that
 // cost etcd its quorum are left out, because nothing is decided then. Sites with proxy ARP or EVPN get at most one fault of a port.
 func All() (list []Scenario, combinations int) {
 	seen, sets := map[[2]lan]bool{}, faultSets()
@@ -32,7 +32,8 @@ func All() (list []Scenario, combinations int) {
 			if !lans[1].hasQuorum() {
 				continue
 			}
-			if combinations++; !seen[lans] {
+			combinations++
+			if !seen[lans] {
 				seen[lans] = true
 				list = append(list, scenarioOf(site, set[0], set[1], uint64(len(list))))
 			}
@@ -78,7 +79,9 @@ func sites() (list []Site) {
 				for i, o := range s.options() {
 					*o.set = bits>>i&1 != 0
 				}
-				if !s.Automatic && !s.Fast && !s.RoutedCard && !(s.Told && s.Port) && !(s.ProxyARP && s.EVPN) && !(s.ProxyARP && s.Deaf) {
+				testedElsewhere := s.Automatic || s.Fast || s.RoutedCard
+				contradictory := s.Told && s.Port || s.ProxyARP && (s.EVPN || s.Deaf)
+				if !testedElsewhere && !contradictory {
 					list = append(list, s)
 				}
 			}

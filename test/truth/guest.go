@@ -15,7 +15,7 @@ import (
 	"tandem/test/machines"
 )
 
-// VLAN is the guest's, if it has one.
+// VLAN is the guest's VLAN, at a site that has one.
 const VLAN = 20
 
 var (
@@ -24,7 +24,7 @@ var (
 	linkLocal    = netip.MustParseAddr("fe80::50")
 	theClient    = registry.Station{MAC: "02:00:00:00:00:64", IP: netip.MustParseAddr("192.0.2.100")}
 	routerMAC    = "02:00:00:00:00:01"
-	theRival     = registry.Station{MAC: "02:00:00:00:09:99", IP: usualAddress}
+	theDuplicate = registry.Station{MAC: "02:00:00:00:09:99", IP: usualAddress}
 )
 
 // guest is the VM's operating system since its start.
@@ -77,7 +77,8 @@ func (s *simulation) runGuest() {
 		if speaks := s.lan.dhcp || !s.lan.ports[s.primary].in; g.ip.IsValid() && speaks && !slices.Contains(g.used, a) {
 			g.used = append(slices.DeleteFunc(g.used, func(a control.CardAddress) bool { return a.IP == linkLocal }), a)
 		}
-		if a.IP = linkLocal; len(g.used) == 0 {
+		if len(g.used) == 0 {
+			a.IP = linkLocal
 			g.used = append(g.used, a)
 		}
 	}
@@ -85,11 +86,13 @@ func (s *simulation) runGuest() {
 		s.table = g.ip
 	}
 	for i := range min(2, len(s.Machines)) {
-		if !g.found && isNewSecond() && s.isUp(i) && !s.lan.ports[i].in {
+		hearsClient := s.isUp(i) && !s.lan.ports[i].in
+		if !g.found && isNewSecond() && hearsClient {
 			s.overhear(i, theClient, true)
 		}
 	}
-	g.found = s.lan.duplicated && g.found || s.guestIsUp() && g.ip == usualAddress && s.lan.ports[s.primary].passesGuest()
+	answersARP := s.guestIsUp() && g.ip == usualAddress && s.lan.ports[s.primary].passesGuest()
+	g.found = answersARP || s.lan.duplicated && g.found
 }
 
 func (s *simulation) overhear(i int, from registry.Station, broadcast bool) {
@@ -103,7 +106,7 @@ func (s *simulation) overhear(i int, from registry.Station, broadcast bool) {
 	s.Machines[i].Overhear(a)
 }
 
-// Ask is what the LAN makes of a host's question.
+// Ask returns the outcome of a host's question on the simulated LAN.
 func (s *simulation) Ask(m *machines.Machine, q probe.Question) (o probe.Outcome) {
 	i := indexOf(m)
 	l, here := s.lan, s.lan.ports[i]
@@ -111,7 +114,8 @@ func (s *simulation) Ask(m *machines.Machine, q probe.Question) (o probe.Outcome
 		if s.hungAgent || i != s.primary {
 			return o
 		}
-		if o.Refused = s.guestIsUp() && (l.deadService || l.hungService); s.guestIsUp() && !o.Refused {
+		o.Refused = s.guestIsUp() && (l.deadService || l.hungService)
+		if s.guestIsUp() && !o.Refused {
 			o.Answering = q.Stations
 		}
 		return o
@@ -130,21 +134,26 @@ func (s *simulation) Ask(m *machines.Machine, q probe.Question) (o probe.Outcome
 			if answers && m.Name == witness {
 				s.confirmed[s.live] = time.Now()
 			}
-			if l.evpn && i != s.primary && s.primary != none && to.IP == s.table {
+			overLAN := s.primary != none && i != s.primary
+			if l.evpn && overLAN && to.IP == s.table {
 				answers = here.passes() && !here.toGuest && l.ports[s.primary].passesGuest()
 			}
 		case client.TestCheck:
-			usurped := l.duplicated && here.passes() || l.proxy && here.passes() && (i != s.primary || !own || !reached)
 			arrives := own && reached
-			o.Impossible = usurped
-			o.Refused = !usurped && arrives && (l.deadService || l.hungService)
-			answers = !usurped && arrives && !o.Refused
+			routerAnswersFirst := l.proxy && (i != s.primary || !arrives)
+			otherAnswers := here.passes() && (l.duplicated || routerAnswersFirst)
+			o.Impossible = otherAnswers
+			o.Refused = !otherAnswers && arrives && (l.deadService || l.hungService)
+			answers = !otherAnswers && arrives && !o.Refused
 		case client.TestPing:
 			answers, o.Impossible = reached && own && !l.firewall, l.route != direct || !to.IP.Is4()
 		case client.TestPort:
-			arrives := own && !l.firewall && (l.route == direct && reached || l.route == throughRouter && outside)
+			hasPath := l.route == direct && reached || l.route == throughRouter && outside
+			arrives := own && !l.firewall && hasPath
+			reachesLAN := l.route == throughRouter || l.route == direct && here.passes()
+			duplicateRefuses := l.duplicated && to.IP == usualAddress && reachesLAN
 			o.Routed = l.route != direct && to.IP.IsValid()
-			o.Refused = arrives && l.deadService || l.duplicated && to.IP == usualAddress && (l.route == throughRouter || l.route == direct && here.passes())
+			o.Refused = arrives && l.deadService || duplicateRefuses
 			answers = arrives && !o.Refused
 		case client.TestNeighbour:
 			answers = neighbour
@@ -154,7 +163,7 @@ func (s *simulation) Ask(m *machines.Machine, q probe.Question) (o probe.Outcome
 			answers = neighbour && here.passesGuest()
 		case client.TestUnique:
 			if l.duplicated && to.IP == usualAddress && here.passes() {
-				s.overhear(i, theRival, false)
+				s.overhear(i, theDuplicate, false)
 			}
 			if l.proxy && here.passes() {
 				s.overhear(i, registry.Station{MAC: routerMAC, IP: to.IP}, false)

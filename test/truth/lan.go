@@ -4,7 +4,7 @@ package truth
 
 import "slices"
 
-// lan is all that decides where frames get. Sites and faults that differ only in name give the same lan.
+// lan has everything that decides which frames arrive. Sites and faults that differ only in name give the same lan.
 type lan struct {
 	tag                    Tagging
 	route                  route
@@ -32,7 +32,7 @@ type port struct {
 	in, out            bool
 	large              bool
 	fromGuest, toGuest bool
-	cluster            bool // and it drops the cluster's own traffic too
+	cluster            bool // it drops the cluster's own traffic too
 }
 
 // lanOf returns the LAN of a site with some faults.
@@ -52,11 +52,15 @@ func lanOf(s Site, faults []Action) lan {
 	for i, m := range names {
 		absent := has(NoVLAN, m) || m == witness && s.Witness != Inside
 		p := port{in: absent || has(LossIn, m), out: absent || has(LossOut, m), large: has(SmallMTU, m)}
-		p.cluster = has(Cable, m) || !s.TwoNetworks && (has(LossIn, m) || has(LossOut, m) || has(NoVLAN, m) && s.Tag == Untagged || p.large && !s.Jumbo)
+		lossy := has(LossIn, m) || has(LossOut, m)
+		lacksHostVLAN, dropsHostFrames := has(NoVLAN, m) && s.Tag == Untagged, p.large && !s.Jumbo
+		breaksSharedNetwork := lossy || lacksHostVLAN || dropsHostFrames
+		p.cluster = has(Cable, m) || !s.TwoNetworks && breaksSharedNetwork
 		if m != witness {
 			p.fromGuest, p.toGuest = has(StickyMAC, m) || has(BlockedMAC, m), has(BlockedMAC, m)
 		}
-		if p.cluster || p.in && p.out || m == witness && !p.passes() {
+		dropsAll := p.in && p.out || m == witness && !p.passes()
+		if p.cluster || dropsAll {
 			p = port{in: true, out: true, cluster: p.cluster}
 		}
 		l.ports[i] = p
@@ -73,8 +77,15 @@ func (p port) passesGuest() bool { return p.passes() && !p.fromGuest && !p.toGue
 
 // serves reports whether the client would be served by a guest that has booted on a host.
 func (l lan) serves(host int) bool {
-	works := !l.deadService && !l.hungService && !l.hungGuest && !l.deadNetwork
-	return works && l.ports[host].passesGuest() && !l.ports[host].large && !l.deadDHCP && !l.moved && !l.duplicated
+	works := !l.serviceFails() && !l.deadNetwork
+	reached := l.ports[host].passesGuest() && !l.ports[host].large
+	hasAddress := !l.deadDHCP && !l.moved && !l.duplicated
+	return works && reached && hasAddress
+}
+
+// serviceFails reports whether the service gives no answer even inside the guest.
+func (l lan) serviceFails() bool {
+	return l.deadService || l.hungService || l.hungGuest
 }
 
 // hasQuorum reports whether at least two machines can talk to each other.

@@ -25,7 +25,7 @@ type operator struct {
 	moveAsked time.Time
 	evacuated [2]bool
 	alone     [2]bool // the server has continued without the others, and has not met them since
-	forgot    bool    // a server has continued with records that lack something, or both have, so that one gives its own up
+	forgot    bool    // a server has continued with incomplete records, or both servers have continued and one must give its records up
 	muting    bool    // the cluster has a mute, which outlasts short absences of its condition
 	info      client.VMInfo
 	ledger    notify.Ledger
@@ -93,8 +93,8 @@ func (s *simulation) ask(do requests) error {
 	return err
 }
 
-// look reads the status, and reports whether the cluster has given one.
-func (s *simulation) look() bool {
+// readStatus reads the status, and reports whether the cluster has given one.
+func (s *simulation) readStatus() bool {
 	var info client.VMInfo
 	var ledger notify.Ledger
 	var mutes []client.Mute
@@ -124,7 +124,7 @@ func (s *simulation) command(a Action) {
 		s.followAdvice()
 		return
 	}
-	if !s.look() {
+	if !s.readStatus() {
 		return
 	}
 	switch a.Kind {
@@ -133,7 +133,8 @@ func (s *simulation) command(a Action) {
 			return
 		}
 		wanted, off := s.wanted, s.poweredOff
-		if s.wanted, s.poweredOff = a.Kind == Start, false; s.change(client.VMChange{Power: new(s.wanted)}) != nil {
+		s.wanted, s.poweredOff = a.Kind == Start, false
+		if err := s.change(client.VMChange{Power: new(s.wanted)}); err != nil {
 			s.wanted, s.poweredOff = wanted, off
 		}
 	case Mute:
@@ -142,10 +143,10 @@ func (s *simulation) command(a Action) {
 				s.mute(c.ID, 0)
 			}
 		}
-		s.look()
+		s.readStatus()
 	case Rollback:
 		restore := s.Etcd.Backup()
-		s.happen(Reboot)
+		s.applyEvent(Reboot)
 		s.Sleep(2 * time.Second)
 		restore()
 		_ = s.ask(func(ctx context.Context, api *client.Client) error { return api.Confirm(ctx) })
@@ -162,7 +163,11 @@ func (s *simulation) command(a Action) {
 			return api.SetLink(ctx, vmName, client.LinkRequest{Down: a.Kind == LinkDown})
 		})
 	case Quicken, Slacken:
-		_ = s.change(client.VMChange{Settings: client.Changes{"failover_time": map[Kind][]byte{Quicken: []byte(`"50ms"`), Slacken: []byte(`"0"`)}[a.Kind]}})
+		value := `"0"`
+		if a.Kind == Quicken {
+			value = `"50ms"`
+		}
+		_ = s.change(client.VMChange{Settings: client.Changes{"failover_time": []byte(value)}})
 	case NoTieBreaker:
 		_ = s.ask(func(ctx context.Context, api *client.Client) error {
 			return api.ChangeOptions(ctx, client.OptionsChange{TieBreaker: new(false)})
@@ -187,18 +192,23 @@ func (s *simulation) mute(id string, d time.Duration) {
 func (s *simulation) move() {
 	if s.primary != none && s.isUp(1-s.primary) {
 		q := client.MoveRequest{Role: observe.RolePrimary, To: names[1-s.primary]}
-		if s.moveAsked = time.Now(); s.ask(func(ctx context.Context, api *client.Client) error { return api.Move(ctx, vmName, q) }) != nil {
+		s.moveAsked = time.Now()
+		if err := s.ask(func(ctx context.Context, api *client.Client) error { return api.Move(ctx, vmName, q) }); err != nil {
 			s.moveAsked = time.Time{}
 		}
 	}
 }
 
 func (s *simulation) evacuate(server int, on bool) {
-	how, was := map[bool]string{true: observe.ForceEvacuate}[on], s.evacuated[server]
+	how, was := "", s.evacuated[server]
+	if on {
+		how = observe.ForceEvacuate
+	}
 	s.evacuated[server] = on
-	if s.ask(func(ctx context.Context, api *client.Client) error {
+	err := s.ask(func(ctx context.Context, api *client.Client) error {
 		return api.ChangeNode(ctx, names[server], client.NodeChange{Evacuation: &how})
-	}) != nil {
+	})
+	if err != nil {
 		s.evacuated[server] = was
 	}
 }
@@ -215,7 +225,7 @@ func (s *simulation) declareDead(last int, thenOff bool) {
 			}
 			return err
 		})
-		if err == nil && s.look() {
+		if err == nil && s.readStatus() {
 			s.forgot = s.forgot || s.alone[1-last] || s.wanted != s.info.Power
 			s.alone[last], s.wanted = true, s.info.Power
 		}
@@ -239,9 +249,9 @@ var advised = []struct {
 
 // followAdvice does what the remedies say, and checks rule 8.
 func (s *simulation) followAdvice() {
-	const patience = 6 * time.Minute // the planner waits for five after many failures
-	for end := time.Now().Add(patience); time.Now().Before(end); s.Sleep(15 * time.Second) {
-		if s.look() && s.info.Protected && s.hasBackup() && s.isServed() {
+	const timeLimit = 6 * time.Minute // the planner waits for five minutes after many failures
+	for end := time.Now().Add(timeLimit); time.Now().Before(end); s.Sleep(15 * time.Second) {
+		if s.readStatus() && s.info.Protected && s.hasBackup() && s.isServed() {
 			return
 		}
 		if !s.wanted {

@@ -17,6 +17,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/world"
 	"tandem/internal/host/site"
+	"tandem/test/machines"
 )
 
 // checkEnd checks the report, if all machines are back.
@@ -34,7 +35,8 @@ func (s *simulation) checkEnd() {
 		return
 	}
 	s.Logf("%s", availability.Text(report, 100))
-	if s.Report = report.VMs[0]; !s.began.IsZero() && !s.forgot {
+	s.Report = report.VMs[0]
+	if !s.began.IsZero() && !s.forgot {
 		s.checkReport(s.Report)
 	}
 }
@@ -65,13 +67,14 @@ func (s *simulation) checkRecords() {
 	}
 	for i, m := range s.Machines[:2] {
 		_, alive := records.Alive[m.Name]
-		if s.require(alive == s.isUp(i), "rule 9: the records are wrong about whether "+m.Name+" is up", ""); !alive {
+		s.require(alive == s.isUp(i), "rule 9: the records are wrong about whether "+m.Name+" is up", "")
+		if !alive {
 			continue
 		}
 		c := records.Copies[vmName][m.Name]
 		if len(m.Replicas) == 0 {
 			s.require(!c.Alive, "rule 9: the records have a copy that "+m.Name+" lacks", "")
-		} else if r := m.Replicas[0]; !c.Alive || c.Token != r.Token || c.PowerOns != r.Guest.PowerOns || c.State != r.State && c.State != "" {
+		} else if r := m.Replicas[0]; !describes(c, r) {
 			s.Failf("rule 9: the copy on %s is %s, and the records have %+v", m.Name, r.State, c)
 		}
 		mark, _ := site.DiskDir(m.Path("state", local.DisksDir, vmName)).Mark()
@@ -82,6 +85,12 @@ func (s *simulation) checkRecords() {
 	}
 }
 
+// describes reports whether the record of a copy is up to date.
+func describes(c registry.Copy, r *machines.Replica) bool {
+	sameBoot := c.Token == r.Token && c.PowerOns == r.Guest.PowerOns
+	return c.Alive && sameBoot && (c.State == r.State || c.State == "")
+}
+
 // checkOwnViews checks rule 1 for what the primary's server says when it has no quorum.
 func (s *simulation) checkOwnViews() {
 	if !s.isServed() || !s.live.Machine.Runs() {
@@ -89,7 +98,9 @@ func (s *simulation) checkOwnViews() {
 	}
 	var here []client.VMInfo
 	err := s.live.Machine.Ask(func(ctx context.Context, api *client.Client) (err error) { here, err = api.Here(ctx); return err })
-	s.require(err == nil && len(here) == 1 && (here[0].Power && !here[0].Off() || !s.wanted), "rule 1: the server of a VM that serves calls it off", "")
+	listed := err == nil && len(here) == 1
+	shownAsOn := listed && here[0].Power && !here[0].Off()
+	s.require(shownAsOn || listed && !s.wanted, "rule 1: the server of a VM that serves calls it off", "")
 }
 
 // checkMachinesIn checks rule 4 for the machines that a message calls down.

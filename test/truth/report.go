@@ -14,7 +14,7 @@ import (
 // slack is how far the report may put a change from its true time. A check is made every 10 s, and may take 5 s to fail.
 const slack = 16
 
-// second is the truth of one second.
+// second is what the client has experienced in one second.
 type second struct {
 	state     client.ServiceState // unobserved if a blind spot hides it
 	protected bool
@@ -60,7 +60,8 @@ func (s *simulation) keepDiary() {
 	case !s.wanted:
 		now.state = client.StateOff
 	}
-	if s.primary != none && (s.undecidable() != "" || now.state == client.StateDown && s.hidden(s.primary) != "") || s.hungAgent || s.info.GuestAnswers.Accepted {
+	inBlindSpot := s.primary != none && (s.undecidable() != "" || now.state == client.StateDown && s.hidden(s.primary) != "")
+	if inBlindSpot || s.hungAgent || s.info.GuestAnswers.Accepted {
 		now.state = client.StateUnobserved
 	}
 	if s.addressIsHidden() {
@@ -100,11 +101,14 @@ func (s *simulation) checkReport(r client.Availability) {
 		if i := slices.IndexFunc(r.Outages, func(o client.Outage) bool { return now.After(o.From.Add(-time.Second)) && now.Before(o.To) }); i >= 0 {
 			listed = r.Outages[i].State
 		}
-		if down := truth.state == client.StateDown; down && listed == "" && now.After(r.From) || !down && listed == client.StateDown {
+		down := truth.state == client.StateDown
+		missing, invented := down && listed == "" && now.After(r.From), !down && listed == client.StateDown
+		if missing || invented {
 			s.Failf("rule 7: at %s the VM was %s, and the report lists it as %q", now.UTC().Format(time.TimeOnly), truth.state, listed)
 		}
 		if truth.state == client.StateOff {
-			if most.Off++; truth.watched && now.After(r.From) {
+			most.Off++
+			if truth.watched && now.After(r.From) {
 				least.Off++
 			}
 		}

@@ -19,9 +19,12 @@ func (s *simulation) Wiring(m *machines.Machine, _ netip.Addr) wiring.State {
 }
 
 // carriesProbe reports whether a question that would reach a bridged guest also reaches a routed one. From another
-// machine it is full-sized, and a rival for the address takes it.
+// machine it is full-sized, and another machine with the same address takes it.
 func (s *simulation) carriesProbe(from int) bool {
-	return !s.site.RoutedCard || from == s.primary || !s.lan.ports[from].large && !s.lan.ports[s.primary].large && !s.lan.duplicated
+	if !s.site.RoutedCard || from == s.primary {
+		return true
+	}
+	return !s.lan.ports[from].large && !s.lan.ports[s.primary].large && !s.lan.duplicated
 }
 
 // noteArrival has the client's packets reach the primary. The client sends none while the guest does not answer its ARP requests.

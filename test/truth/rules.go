@@ -50,16 +50,16 @@ type referee struct {
 	diary
 	failed     []string
 	over       bool         // the daemons are being stopped
-	poweredOff bool         // the guest has, and nobody has asked for that
+	poweredOff bool         // the guest has powered off, and nobody has asked for that
 	absent     [3]time.Time // when each machine was last not up
-	moves      int          // of tandem's own, in this step, since it was started or told to move
+	moves      int          // the moves that tandem has made by itself in this step, since the last start or requested move
 	newFaults  int          // in this step; each may call for a move
-	warned     bool         // of an answer that stays unknown
+	warned     bool         // a message has reported an answer that stays unknown
 	hadAddress bool         // the guest has been seen at the client's address for a whole step
 	tried      [2]bool      // the guest has been seen to be cut off on the server
 	filtered   [2]bool      // it has run there while a filter hid it from the other server
-	served     time.Time    // when the client last was
-	unserved   time.Time
+	served     time.Time    // when the client was last served
+	unserved   time.Time    // when it last was not
 }
 
 // Failf notes a broken rule, once for each format.
@@ -83,6 +83,7 @@ func (s *simulation) require(holds bool, rule string, excuse BlindSpot) {
 	}
 }
 
+// when returns a blind spot if it applies, and otherwise none.
 func when(is bool, b BlindSpot) BlindSpot {
 	if is {
 		return b
@@ -96,8 +97,9 @@ func (s *simulation) watch() {
 		s.alone = [2]bool{}
 	}
 	s.keepDiary()
-	if s.primary != none && (s.lan.ports[s.primary].fromGuest || s.lan.deaf && s.lan.ports[1-s.primary].toGuest) {
-		s.filtered[s.primary] = true
+	if s.primary != none {
+		unheard := s.lan.ports[s.primary].fromGuest || s.lan.deaf && s.lan.ports[1-s.primary].toGuest
+		s.filtered[s.primary] = s.filtered[s.primary] || unheard
 	}
 	if s.isServed() {
 		s.served = time.Now()
@@ -119,13 +121,16 @@ func (s *simulation) hidden(host int) (excuse BlindSpot) {
 	if l.moved && !s.hadAddress {
 		l.moved, l.duplicated, excuse = false, false, UnknownAddress
 	}
-	if host != s.primary && p.fromGuest && !p.toGuest && !s.tried[host] {
+	untried := host != s.primary && !s.tried[host]
+	if untried && p.fromGuest && !p.toGuest {
 		p.fromGuest, excuse = false, UntriedFilter
 	}
-	if host == s.primary && l.deaf && !s.isUp(1-host) && *p != (port{}) {
+	primaryWithoutNeighbours := host == s.primary && l.deaf
+	if primaryWithoutNeighbours && !s.isUp(1-host) && *p != (port{}) {
 		*p, excuse = port{}, NoThirdParty
 	}
-	if host == s.primary && l.deaf && p.large && !l.ports[1-host].passes() && !l.ports[2].passes() {
+	othersCutOff := !l.ports[1-host].passes() && !l.ports[2].passes()
+	if primaryWithoutNeighbours && p.large && othersCutOff {
 		p.large, excuse = false, NoThirdParty
 	}
 	return when(l.serves(host), excuse)
@@ -135,7 +140,9 @@ func (s *simulation) hidden(host int) (excuse BlindSpot) {
 func (s *simulation) undecidable() BlindSpot {
 	here, there := s.lan.ports[s.primary], s.lan.ports[1-s.primary]
 	filtered := here.fromGuest || there.fromGuest
-	return when(s.lan.deaf && (filtered || s.lan.ports[2] != port{} && (!here.in || there != port{})), NoThirdParty)
+	witnessHasFault := s.lan.ports[2] != port{}
+	eitherMayBeAtFault := !here.in || there != port{}
+	return when(s.lan.deaf && (filtered || witnessHasFault && eitherMayBeAtFault), NoThirdParty)
 }
 
 // mayWait reports whether a server that may have the VM's only current disks can't start it.
@@ -163,13 +170,20 @@ func (s *simulation) checkRules() {
 	vouched := slices.ContainsFunc(s.info.Conditions, func(c client.Condition) bool { // the operator has said that the guest is reached
 		return condition.Accepted(c) && condition.Of(c.Kind).Is(condition.InGuest)
 	})
-	s.require(st.Failover != client.Yes || s.hasBackup() && (vouched || s.lan.serves(other)), "rule 2: the client would not be served after a failover", s.hidden(other))
-	s.require(st.Served || s.mayWait() || s.live.Guest.LinkDown || !s.lan.serves(other), "rule 3: the other host could serve the client", s.undecidable())
-	if len(s.faults) == 0 && s.hasBackup() && s.isUp(0) && s.isUp(1) && s.isUp(2) && !s.live.Guest.LinkDown && (!s.lan.port || s.lan.route != noRoute && !s.lan.firewall || s.info.GuestAnswers.Accepted) {
+	wouldBeServed := s.hasBackup() && (vouched || s.lan.serves(other))
+	s.require(st.Failover != client.Yes || wouldBeServed, "rule 2: the client would not be served after a failover", s.hidden(other))
+	otherCouldServe := !s.mayWait() && !s.live.Guest.LinkDown && s.lan.serves(other)
+	s.require(st.Served || !otherCouldServe, "rule 3: the other host could serve the client", s.undecidable())
+	allUp := s.isUp(0) && s.isUp(1) && s.isUp(2)
+	faultless := len(s.faults) == 0 && allUp && !s.live.Guest.LinkDown
+	portIsTestable := !s.lan.port || s.lan.route != noRoute && !s.lan.firewall
+	if faultless && s.hasBackup() && (portIsTestable || s.info.GuestAnswers.Accepted) {
 		excuse := cmp.Or(when(s.filtered[other], UntriedFilter), when(!s.hadAddress && s.info.GuestAnswers.Doubt == client.DoubtAddress, UnknownAddress))
 		s.require(s.info.Protected && st.Failover == client.Yes && !st.ToldDown, "all is well, and the status does not say so", excuse)
 	}
-	s.hadAddress = s.hadAddress || len(s.States) == 0 && s.guest.ip == usualAddress && s.guest.used[0].IP == usualAddress
+	if firstStep := len(s.States) == 0; firstStep && s.guest.ip == usualAddress && s.guest.used[0].IP == usualAddress {
+		s.hadAddress = true
+	}
 }
 
 // checkConditions checks rule 5.
@@ -177,13 +191,15 @@ func (s *simulation) checkConditions() {
 	list, l := s.info.Conditions, s.lan
 	s.require(!s.poweredOff || !s.isUp(indexOf(s.owner.Machine)) || list.Has(condition.PoweredOff), "rule 5: the guest has powered off, and no condition says so", "")
 	starting := list.Has(condition.GuestStarting) && time.Since(s.guest.booted) < StepTime // after a power cut, it may boot late in the step
-	if s.primary != none && !starting && l.told && (l.deadService || l.hungService || l.hungGuest) {
+	if s.primary != none && !starting && l.told && l.serviceFails() {
 		s.require(list.Has(condition.CheckFailing, condition.CheckSilent, condition.CheckImpossible), "rule 5: the service does not work, and no check says so", "")
 	}
 	if s.site.Told && s.guestIsUp() && s.isUp(s.primary) {
 		s.require(s.has(FullDisk, "") == list.Has(condition.GuestLowSpace), "rule 5: the status is wrong about the space in the guest", "")
 	}
-	if s.live != nil && !s.mayWait() && s.isUp(2) && (s.has(Busy, "a") || s.has(Busy, "b")) && len(s.faults) == 1 {
+	onlyBusy := len(s.faults) == 1 && (s.has(Busy, "a") || s.has(Busy, "b"))
+	allInService := !s.mayWait() && s.isUp(2)
+	if s.live != nil && allInService && onlyBusy {
 		s.require(s.hasBackup(), "rule 3: a busy server costs the VM its backup", "")
 	}
 	isOld := func(c client.Condition) bool { return !c.Since.IsZero() && time.Since(c.Since) > 2*notify.Settle }
@@ -208,7 +224,9 @@ func (s *simulation) isTold(c client.Condition) bool {
 		return true // the outage of an evacuated server is planned, and the VM's own message names that server
 	}
 	tells := func(i notify.Item) bool {
-		return slices.Contains(i.Conditions, c.ID) || i.Subject == c.Component || i.Subject == c.Cause || i.Kind == notify.SetAside && m.Message == i.Kind || i.Doubt != "" && i.Doubt == m.Doubt
+		sameComponent := i.Subject == c.Component || i.Subject == c.Cause
+		sentOnce := i.Kind == notify.SetAside && m.Message == i.Kind || i.Doubt != "" && i.Doubt == m.Doubt
+		return slices.Contains(i.Conditions, c.ID) || sameComponent || sentOnce
 	}
 	return slices.ContainsFunc(s.ledger.Open, tells) || slices.ContainsFunc(s.ledger.Recent, tells)
 }
@@ -229,7 +247,7 @@ func (s *simulation) checkMove(from, to int) {
 func (s *simulation) checkMessage(m notify.Message, sender int) {
 	isDown := func(i notify.Item) bool { return i.Kind == notify.Down && i.Withdrawn == "" }
 	isOfVM := func(i notify.Item) bool { return i.Subject == vmName }
-	lately := func(t time.Time) bool { return time.Since(t) <= notify.Settle }
+	recent := func(t time.Time) bool { return time.Since(t) <= notify.Settle }
 	var hidden, undecidable BlindSpot
 	if s.primary != none {
 		hidden, undecidable = s.hidden(s.primary), s.undecidable()
@@ -238,7 +256,9 @@ func (s *simulation) checkMessage(m notify.Message, sender int) {
 	// A server that does not reach the primary's has a copy that waits for a claim, so it may warn that it does not know.
 	isolated := s.primary != none && !s.Machines[sender].Reaches(s.Machines[s.primary])
 	saysDown := func(i notify.Item) bool { return isDown(i) && (!isolated || i.GuestAnswers != string(client.Unknown)) }
-	s.require(!slices.ContainsFunc(m.New, saysDown) || lately(s.unserved), "rule 1: the client is served, and a message says that the VM is down", undecidable)
-	allClear := m.Status == notify.AllClear && s.wanted && (slices.ContainsFunc(m.Resolved, isOfVM) || time.Since(s.guest.booted) > bootTime) && !s.muting
-	s.require(!allClear && !slices.ContainsFunc(m.Resolved, isDown) || lately(s.served), "rule 4: an outage is declared over", hidden)
+	s.require(!slices.ContainsFunc(m.New, saysDown) || recent(s.unserved), "rule 1: the client is served, and a message says that the VM is down", undecidable)
+	coversVM := slices.ContainsFunc(m.Resolved, isOfVM) || time.Since(s.guest.booted) > bootTime
+	mustServe := s.wanted && !s.muting
+	allClear := m.Status == notify.AllClear && mustServe && coversVM
+	s.require(!allClear && !slices.ContainsFunc(m.Resolved, isDown) || recent(s.served), "rule 4: an outage is declared over", hidden)
 }

@@ -26,5 +26,12 @@ func Sample() (list []Example) {
 
 // Summary is a state in a few words.
 func (s State) Summary() string {
-	return fmt.Sprintf("%s %sserved %s %s%s", s.Primary, map[bool]string{false: "un"}[s.Served], s.Answers, s.Failover, map[bool]string{true: " down"}[s.ToldDown])
+	served, told := "unserved", ""
+	if s.Served {
+		served = "served"
+	}
+	if s.ToldDown {
+		told = " down"
+	}
+	return fmt.Sprintf("%s %s %s %s%s", s.Primary, served, s.Answers, s.Failover, told)
 }

@@ -112,7 +112,8 @@ func (s *simulation) step(actions []Action) {
 	}
 	s.Sleep(StepTime - actionGap)
 	for range 2 {
-		if s.Sleep(holdTime / 2); s.look() {
+		s.Sleep(holdTime / 2)
+		if s.readStatus() {
 			s.checkRules()
 		}
 		s.checkOwnViews()
@@ -151,18 +152,18 @@ func (s *simulation) do(a Action) {
 	case slices.Contains(commands, a.Kind), slices.Contains(hostCommands, a.Kind), a.Kind == NoTieBreaker:
 		s.command(a)
 	case slices.Contains(machineEvents, a.Kind):
-		s.strike(s.Machines[slices.Index(names, a.Machine)], a.Kind)
+		s.applyToMachine(s.Machines[slices.Index(names, a.Machine)], a.Kind)
 	case slices.Contains(events, a.Kind):
-		s.happen(a.Kind)
-	case slices.Contains(temptations, a.Kind):
-		s.tempt(a.Kind)
+		s.applyEvent(a.Kind)
+	case slices.Contains(falseResetCauses, a.Kind):
+		s.provokeReset(a.Kind)
 	default:
 		s.newFaults++
 		s.setFaults(append(s.faults, a))
 	}
 }
 
-func (s *simulation) happen(kind Kind) {
+func (s *simulation) applyEvent(kind Kind) {
 	switch {
 	case kind == PowerOff && s.guestIsUp():
 		s.live.PowerOff()
@@ -185,14 +186,14 @@ func (s *simulation) happen(kind Kind) {
 	case kind == Election && s.hasBackup() && s.Etcd.Leader() != "":
 		s.live.Peer.Kill()
 		s.Etcd.Drops.Store(12)
-		s.strike(s.Machines[slices.Index(names, s.Etcd.Leader())], Blip)
+		s.applyToMachine(s.Machines[slices.Index(names, s.Etcd.Leader())], Blip)
 	case kind == Repair:
 		s.hungAgent = false
 		s.setFaults(nil)
 	}
 }
 
-func (s *simulation) strike(m *machines.Machine, kind Kind) {
+func (s *simulation) applyToMachine(m *machines.Machine, kind Kind) {
 	switch kind {
 	case Off:
 		m.PowerOff()
@@ -212,7 +213,8 @@ func (s *simulation) strike(m *machines.Machine, kind Kind) {
 		m.KillDaemon()
 		fallthrough
 	default:
-		if m.StopDaemon(); kind == RestartTwice {
+		m.StopDaemon()
+		if kind == RestartTwice {
 			m.StartAndStopDaemon()
 		}
 		s.Sleep(time.Second)
@@ -222,7 +224,8 @@ func (s *simulation) strike(m *machines.Machine, kind Kind) {
 
 func (s *simulation) state() State {
 	st := State{Served: s.isServed(), Status: s.info.Status, Answers: s.info.GuestAnswers.Verdict, Failover: s.info.FailoverWorks.Verdict}
-	if _, st.ToldDown = s.ledger.Told(notify.Down, vmName); s.primary != none {
+	_, st.ToldDown = s.ledger.Told(notify.Down, vmName)
+	if s.primary != none {
 		st.Primary = names[s.primary]
 	}
 	return st

@@ -62,7 +62,7 @@ type Kind string
 const (
 	NoVLAN     Kind = "vlan"
 	StickyMAC  Kind = "mac"      // it drops frames from the guest's MAC address
-	BlockedMAC Kind = "mac-both" // and those to it
+	BlockedMAC Kind = "mac-both" // it also drops frames to that address
 	SmallMTU   Kind = "mtu"
 	LossIn     Kind = "loss-in" // nothing reaches the machine
 	LossOut    Kind = "loss-out"
@@ -84,13 +84,13 @@ const (
 	Split       Kind = "split"   // it loses only the cluster's
 	Busy        Kind = "busy"    // its copies stand still for 0.3 s in every 3 s
 	DeadNetwork Kind = "network" // inside the guest
-	FullDisk    Kind = "full"    // likewise
+	FullDisk    Kind = "full"    // a file system of the guest
 )
 
 // These are events.
 const (
 	Failover Kind = "failover" // the primary's host loses power, if the VM has a backup
-	Return   Kind = "return"   // all machines and daemons do
+	Return   Kind = "return"   // all machines and daemons come back
 	Reboot   Kind = "reboot"   // of the guest
 	PowerOff Kind = "poweroff" // inside the guest
 	PowerCut Kind = "power-cut"
@@ -106,7 +106,7 @@ const (
 	Crash         Kind = "crash" // of its copy
 	RestartDaemon Kind = "daemon"
 	RestartTwice  Kind = "twice" // the daemon is stopped again while it starts
-	KillDaemon    Kind = "kill"  // and it starts again
+	KillDaemon    Kind = "kill"  // the daemon is killed, and starts again
 	StopDaemon    Kind = "halt"
 )
 
@@ -208,7 +208,7 @@ func Parse(text string) (Scenario, error) {
 		var actions []Action
 		for word := range strings.FieldsSeq(step) {
 			kind, machine, _ := strings.Cut(word, "@")
-			known := slices.Concat(guestFaults, events, commands, temptations, []Kind{DeadNetwork, FullDisk, NoTieBreaker})
+			known := slices.Concat(guestFaults, events, commands, falseResetCauses, []Kind{DeadNetwork, FullDisk, NoTieBreaker})
 			if machine != "" {
 				known = slices.Concat(portFaults, machineFaults, machineEvents)
 			}
