@@ -13,14 +13,14 @@ import (
 type Answer struct {
 	Verdict  Verdict       `json:"verdict"`
 	Detail   string        `json:"detail,omitempty"`
-	Checked  time.Time     `json:"checked,omitzero"` // of a yes: the time of the oldest evidence that it rests on
+	Checked  time.Time     `json:"checked,omitzero"` // for a yes: the time of the oldest evidence that it rests on
 	Evidence []Observation `json:"evidence,omitempty"`
 
-	// Of an unknown.
+	// These are set only if the verdict is unknown.
 	Doubt    Doubt `json:"doubt,omitempty"`
 	Accepted bool  `json:"accepted,omitempty"` // by an operator
 
-	// Served says of a failover when the guest was last reached while it ran on each backup's host. A host is missing if it never was.
+	// Served is set in the answer about a failover. It says when the guest was last reached while it ran on each backup's host. A host is missing if it never was.
 	Served map[string]time.Time `json:"served,omitempty"`
 }
 
@@ -31,14 +31,14 @@ type Doubt string
 const (
 	DoubtStarting Doubt = "starting" // the guest has not answered since its start, and still has time
 	DoubtPending  Doubt = "pending"  // a test has just begun, or its result has just changed
-	DoubtGuest    Doubt = "guest"    // of a failover: it is sound, but the guest itself is not known to work
+	DoubtGuest    Doubt = "guest"    // the backup is ready, but the guest itself is not known to work
 )
 
 // With these doubts a test can't be made.
 const (
 	DoubtUnasked     Doubt = "unasked"     // no host has a way to ask the guest
 	DoubtNoAddress   Doubt = "no-address"  // the guest has never answered at an address that clients could use
-	DoubtUnrehearsed Doubt = "unrehearsed" // a backup's rehearsals are missing, or have no other end
+	DoubtUnrehearsed Doubt = "unrehearsed" // a backup's rehearsals are missing, or nothing could answer its test frames
 )
 
 // With these doubts a test fails, and clients may or may not be affected.
@@ -47,7 +47,7 @@ const (
 	DoubtAddress   Doubt = "address"   // the guest has given up an address
 	DoubtDuplicate Doubt = "duplicate" // another machine uses one of its addresses
 	DoubtPath      Doubt = "path"      // the primary's host may be cut off from the guest's LAN
-	DoubtTakeover  Doubt = "takeover"  // or the backup's host may be
+	DoubtTakeover  Doubt = "takeover"  // the backup's host may be cut off from the guest's LAN
 )
 
 // Serious reports whether a test fails. Such a doubt costs a VM the status protected, unless it is accepted.
@@ -55,9 +55,10 @@ func (d Doubt) Serious() bool {
 	return slices.Contains([]Doubt{DoubtPort, DoubtAddress, DoubtDuplicate, DoubtPath, DoubtTakeover}, d)
 }
 
-// Lasting reports whether a doubt stays until somebody does something.
+// Lasting reports whether a doubt stays until an operator resolves or accepts it.
 func (d Doubt) Lasting() bool {
-	return d.Serious() || d == DoubtUnasked || d == DoubtNoAddress || d == DoubtUnrehearsed
+	untestable := d == DoubtUnasked || d == DoubtNoAddress || d == DoubtUnrehearsed
+	return d.Serious() || untestable
 }
 
 // AcceptUnknown accepts the answers of a VM that are unknown now, and returns them.
@@ -78,11 +79,11 @@ const (
 // Observation is the current result of one test on one host.
 type Observation struct {
 	Test   Test      `json:"test"`
-	Check  string    `json:"check,omitempty"` // its name
+	Check  string    `json:"check,omitempty"` // the check's name
 	Host   string    `json:"host"`
 	Card   int       `json:"card,omitempty"`
 	VLAN   uint16    `json:"vlan,omitempty"` // that the guest tags its frames with
 	Result Result    `json:"result"`
 	Detail string    `json:"detail,omitempty"`
-	Passed time.Time `json:"passed,omitzero"` // last
+	Passed time.Time `json:"passed,omitzero"` // when the test last passed
 }

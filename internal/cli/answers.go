@@ -56,7 +56,8 @@ func describeEvidence(w io.Writer, v client.VMInfo, now time.Time) {
 	slices.SortStableFunc(all, func(a, b client.Observation) int { return strings.Compare(a.Host, b.Host) })
 	var tests []string
 	for at, o := range all {
-		if tests = append(tests, observationText(o, now)); at+1 == len(all) || all[at+1].Host != o.Host {
+		tests = append(tests, observationText(o, now))
+		if at+1 == len(all) || all[at+1].Host != o.Host {
 			fmt.Fprintf(w, "evidence\t%s: %s\n", o.Host, strings.Join(tests, ", "))
 			tests = nil
 		}
@@ -99,12 +100,13 @@ func acceptCommand() *cobra.Command {
 	return c
 }
 
-// answerTime is how long a guest that is reached may need to prove that after a move.
+// answerTime is how long the tests may take to reach a healthy guest after a move.
 const answerTime = 5 * time.Second
 
 // awaitAnswer returns a VM that has just moved once its guest answers again, or warns that it does not.
 func awaitAnswer(ctx context.Context, stderr io.Writer, daemon *client.Client, v client.VMInfo) client.VMInfo {
-	for end := time.Now().Add(answerTime); v.GuestAnswers.Verdict != client.Yes && ctx.Err() == nil; <-after() {
+	end := time.Now().Add(answerTime)
+	for v.GuestAnswers.Verdict != client.Yes && ctx.Err() == nil {
 		if time.Now().After(end) {
 			fmt.Fprintf(stderr, "warning: %s has not been reached on its new host yet, and goes back if it is cut off there: watch tandem ft status %[1]s\n", v.Name)
 			break
@@ -112,6 +114,7 @@ func awaitAnswer(ctx context.Context, stderr io.Writer, daemon *client.Client, v
 		if now, err := daemon.VM(ctx, v.Name); err == nil {
 			v = now
 		}
+		<-after()
 	}
 	return v
 }

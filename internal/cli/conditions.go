@@ -18,7 +18,7 @@ import (
 // lineWidth is where the lines about a condition are wrapped.
 const lineWidth = 100
 
-// printConditions gives each condition a line, with its evidence and its remedy below it. One that another explains is indented further.
+// printConditions gives each condition a line, with its evidence and its remedy below it. A condition that has a cause is indented further.
 func printConditions(w io.Writer, list client.Conditions, now time.Time) {
 	for _, c := range condition.Group(list) {
 		indent := "  "
@@ -31,7 +31,7 @@ func printConditions(w io.Writer, list client.Conditions, now time.Time) {
 	}
 }
 
-// tagOf has a condition's ID and its age.
+// tagOf formats a condition's ID and its age.
 func tagOf(c client.Condition, now time.Time) string {
 	if c.Since.IsZero() {
 		return "[" + c.ID + "]"
@@ -75,7 +75,7 @@ func describeConditions(w io.Writer, v client.VMInfo, now time.Time) {
 	}
 }
 
-// clusterConditions returns those of a daemon's Info, or makes them if it has none.
+// clusterConditions returns the cluster's conditions. For an older daemon that sends none, it derives them from the components.
 func clusterConditions(info client.Info) client.Conditions {
 	if info.Conditions != nil {
 		return info.Conditions
@@ -87,21 +87,23 @@ func clusterConditions(info client.Info) client.Conditions {
 	return condition.List("", found)
 }
 
-// conditionsOf returns a VM's conditions. A daemon of release 0.6 sends none, so one stands for all that it has to say.
+// conditionsOf returns a VM's conditions. A daemon of release 0.6 sends none, so a single condition is made from its status.
 func conditionsOf(v client.VMInfo) client.Conditions {
 	if v.Conditions != nil {
 		return v.Conditions
 	}
 	c := client.Condition{ID: v.Name, Severity: client.SeverityWarning, Summary: cmp.Or(v.Detail, v.Status)}
-	doubtful := func(a client.Answer) bool { return a.Verdict == client.NotKnown && !a.Accepted }
+	hasDoubt := func(a client.Answer) bool { return a.Verdict == client.NotKnown && !a.Accepted }
 	damaged := v.Verification != nil && v.Verification.Completed != nil && v.Verification.Completed.Unresolved > 0
-	switch running := v.Power && !v.Off(); {
+	running := v.Power && !v.Off()
+	lacksBackup := v.FT && (!v.Protected || v.BackupsReady < v.BackupsWanted)
+	switch {
 	case running && v.GuestAnswers.Verdict == client.No:
 		c.Severity, c.Summary = client.SeverityCritical, cmp.Or(v.Detail, v.GuestAnswers.Detail)
-	case damaged, running && v.FT && (!v.Protected || v.BackupsReady < v.BackupsWanted):
-	case running && doubtful(v.GuestAnswers):
+	case damaged, running && lacksBackup:
+	case running && hasDoubt(v.GuestAnswers):
 		c.Summary = v.GuestAnswers.Detail
-	case running && doubtful(v.FailoverWorks):
+	case running && hasDoubt(v.FailoverWorks):
 		c.Summary = v.FailoverWorks.Detail
 	case archiveProblem(v.Archive) != "":
 		c.Summary = archiveProblem(v.Archive)

@@ -57,7 +57,8 @@ func (m Mute) Covers(c client.Condition) bool {
 // muteOf returns the mute that covers a condition, or nil. Any other mute is preferred to a mute of the whole VM, which accepts no doubt.
 func (m Memory) muteOf(c client.Condition, now time.Time) (found *client.Mute) {
 	for _, mute := range m.Mutes {
-		if mute.Covers(c) && !mute.expired(now) && (found == nil || !mute.OfVM()) {
+		applies := mute.Covers(c) && !mute.expired(now)
+		if applies && (found == nil || !mute.OfVM()) {
 			found = &mute.Mute
 		}
 	}

@@ -15,9 +15,8 @@ import (
 	"time"
 )
 
-// Interval returns the time until the next sample. It is random, or the samples could keep step with
-// something that wakes the thread.
-// It is longer while all threads are idle, but so short that no single sample can make one Short.
+// Interval returns the time until the next sample. It is random, so that the samples can't fall into step with
+// whatever wakes the thread. It is longer while all threads are idle, but still so short that no single sample can make a thread Short.
 func Interval(idle bool) time.Duration {
 	if idle {
 		return 300*time.Millisecond + rand.N(200*time.Millisecond)

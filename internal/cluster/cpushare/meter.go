@@ -16,45 +16,46 @@ const (
 )
 
 const (
-	// memory is the time constant of the means.
-	memory = 2 * time.Second
-	// lasts is how long a thread must have been starved before that is reported, and how long it still counts as
+	// timeConstant is the time constant of the means.
+	timeConstant = 2 * time.Second
+	// holdTime is how long a thread must have been starved before that is reported, and how long it still counts as
 	// short after a shortage. So hosts that share a fault all report it before any VM moves, and until none can.
-	lasts = 5 * time.Second
+	holdTime = 5 * time.Second
 )
 
 // Meter judges the samples of one thread. It reads no clock, and its zero value is ready for use.
 type Meter struct {
 	last         Sample
 	wanted, used float64   // mean fractions of the time
-	fed          time.Time // the last moment at which it was not starved
+	unstarved    time.Time // the last moment at which it was not starved
 	short        time.Time // the last moment at which it was short
 }
 
-// Idle reports whether the thread has hardly wanted to run lately.
+// Idle reports whether the thread has hardly wanted to run recently.
 func (m *Meter) Idle() bool { return m.wanted < 0.03 }
 
 // Add takes the next sample, and returns the verdict.
 func (m *Meter) Add(s Sample) Supply {
 	passed, used := s.Time.Sub(m.last.Time), s.Used-m.last.Used
-	if m.last = s; passed > 0 && passed < lasts {
-		awake, weight := 0.0, float64(passed)/float64(passed+memory)
+	m.last = s
+	if passed > 0 && passed < holdTime {
+		awake, weight := 0.0, float64(passed)/float64(passed+timeConstant)
 		if s.Awake {
 			awake = 1
 		}
 		m.wanted += (awake - m.wanted) * weight
 		m.used += (float64(used)/float64(passed) - m.used) * weight
 	}
-	if passed >= lasts || m.wanted < 0.5 || m.used >= 0.1*m.wanted {
-		m.fed = s.Time
+	if passed >= holdTime || m.wanted < 0.5 || m.used >= 0.1*m.wanted {
+		m.unstarved = s.Time
 	}
 	if m.wanted >= 0.25 && m.used < 0.3*m.wanted {
 		m.short = s.Time
 	}
 	switch {
-	case s.Time.Sub(m.fed) >= lasts:
+	case s.Time.Sub(m.unstarved) >= holdTime:
 		return Starved
-	case s.Time.Sub(m.short) < lasts:
+	case s.Time.Sub(m.short) < holdTime:
 		return Short
 	}
 	return Enough

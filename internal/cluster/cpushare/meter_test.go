@@ -34,7 +34,7 @@ func (t *thread) runUntil(end time.Time, work, share float64) {
 func TestSupply(t *testing.T) {
 	for name, c := range map[string]struct {
 		work, share float64
-		lasts       time.Duration
+		holdTime    time.Duration
 		starved     bool
 	}{
 		"idle":                  {0.001, 1, time.Minute, false},
@@ -47,7 +47,7 @@ func TestSupply(t *testing.T) {
 		for seed := range uint64(100) {
 			th := newThread(seed, 0)
 			th.runUntil(th.Time.Add(time.Minute), c.work, 1)
-			if th.runUntil(th.Time.Add(c.lasts), c.work, c.share); (th.supply == Starved) != c.starved {
+			if th.runUntil(th.Time.Add(c.holdTime), c.work, c.share); (th.supply == Starved) != c.starved {
 				t.Fatalf("%s, seed %d: %q", name, seed, th.supply)
 			}
 			if th.runUntil(th.Time.Add(time.Minute), 1, 1); th.supply != Enough {

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package history keeps figures of something for a month in a file that never grows.
+// Package history stores a month of a VM's figures in a round-robin file of a fixed size.
 //
-//	head      magic, and room for what later versions may add
-//	minutes   a ring of a day:    the place of a minute follows from its time
-//	hours     a ring of 31 days:  each is the sum of its minutes so far
+//	header    the magic string, and room for what later versions may add
+//	minutes   a ring for one day; the position of a minute follows from its time
+//	hours     a ring for 31 days; each record sums up the minutes of its hour so far
 //
-// A record holds its own time and a checksum, so that one that was written a round ago, or
-// by half, is none. Nothing is ever moved or rewritten but the two records of a new minute.
+// Each record holds its own time and a checksum, so a record from an earlier round of the ring, or a torn one,
+// counts as missing. Adding a minute writes only two records: that minute and its hour.
 package history
 
 import (
@@ -24,15 +24,15 @@ import (
 // Columns is how many figures a Point has room for.
 const Columns = 16
 
-// Point is how something did for a while. A figure that is not known is NaN.
+// Point has the mean and the peak of each figure over a period. A figure that is not known is NaN.
 type Point struct {
-	Time    time.Time     // when it began
-	Covered time.Duration // of which the figures tell
+	Time    time.Time     // the start of the period
+	Covered time.Duration // how much of the period was measured
 	Mean    [Columns]float32
 	Most    [Columns]float32
 }
 
-// Blank returns a Point of which nothing is known.
+// Blank returns a Point whose figures are all unknown.
 func Blank(t time.Time) Point {
 	p := Point{Time: t}
 	for i := range Columns {
@@ -41,13 +41,13 @@ func Blank(t time.Time) Point {
 	return p
 }
 
-// Join adds what another Point of the same while knows.
+// Join merges another Point into p. The means are weighted by the time that each Point covers.
 func (p *Point) Join(q Point) {
 	was, more := float32(p.Covered.Seconds()), float32(q.Covered.Seconds())
 	for i, mean := range q.Mean {
 		switch {
-		case mean != mean || more == 0:
-		case p.Mean[i] != p.Mean[i] || was == 0:
+		case isNaN(mean) || more == 0:
+		case isNaN(p.Mean[i]) || was == 0:
 			p.Mean[i], p.Most[i] = mean, q.Most[i]
 		default:
 			p.Mean[i] = (p.Mean[i]*was + mean*more) / (was + more)
@@ -57,11 +57,13 @@ func (p *Point) Join(q Point) {
 	p.Covered += q.Covered
 }
 
-// ring is a part of the file.
+func isNaN(x float32) bool { return math.IsNaN(float64(x)) }
+
+// ring is a circular array of records in the file.
 type ring struct {
 	step  time.Duration
-	first int64 // record
-	size  int64 // records
+	first int64 // the index of its first record in the file
+	size  int64 // the number of its records
 }
 
 var (
@@ -69,57 +71,57 @@ var (
 	hours   = ring{time.Hour, 1 + 24*60, 31 * 24}
 )
 
-// Kept is how long ago the oldest Point may have been.
+// Kept is how far back the history reaches.
 const Kept = 31 * 24 * time.Hour
 
-// place is where the record of a time is.
-func (r ring) place(t time.Time) int64 {
+// offset returns the file offset of the record for a time.
+func (r ring) offset(t time.Time) int64 {
 	return (r.first + t.Unix()/int64(r.step/time.Second)%r.size) * recordSize
 }
 
-// A record is time, seconds covered, checksum of the rest, then means and peaks.
+// A record has its Unix time, the seconds covered, a checksum of all other fields, the means and the peaks.
 const recordSize = 8 + 4 + 4 + 2*4*Columns
 
 var magic = []byte("tandem history 1\n")
 
-// File is the history of one thing. One process writes it; others may read.
+// File is the history of one VM. One process writes it; others may read.
 type File struct{ f *os.File }
 
-// Open opens a file to write, or makes it.
+// Open opens a file for writing, and creates it if necessary.
 func Open(path string) (*File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if err := greet(f, true); err != nil {
+	if err := checkMagic(f, true); err != nil {
 		f.Close()
 		return nil, err
 	}
 	return &File{f}, nil
 }
 
-// Look opens a file to read.
-func Look(path string) (*File, error) {
+// OpenReadOnly opens a file for reading.
+func OpenReadOnly(path string) (*File, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	if err := greet(f, false); err != nil {
+	if err := checkMagic(f, false); err != nil {
 		f.Close()
 		return nil, err
 	}
 	return &File{f}, nil
 }
 
-// greet sees that a file is one of ours; an empty one becomes one.
-func greet(f *os.File, write bool) error {
+// checkMagic verifies the magic string. If write is set, it writes the string into an empty file.
+func checkMagic(f *os.File, write bool) error {
 	b := make([]byte, len(magic))
 	switch n, err := f.ReadAt(b, 0); {
 	case n == 0 && errors.Is(err, io.EOF) && write:
 		_, err = f.WriteAt(magic, 0)
 		return err
 	case n == 0 && errors.Is(err, io.EOF):
-		return nil // it is being made
+		return nil // the writer has only just created it
 	case err != nil && !errors.Is(err, io.EOF):
 		return err
 	case string(b) != string(magic):
@@ -131,7 +133,7 @@ func greet(f *os.File, write bool) error {
 // Close closes the file.
 func (h *File) Close() error { return h.f.Close() }
 
-// Add enters a minute. One that is there already stays as it is.
+// Add stores a minute. A minute that is already stored stays as it is.
 func (h *File) Add(p Point) error {
 	p.Time = p.Time.Truncate(time.Minute)
 	if _, known := h.at(minutes, p.Time); known {
@@ -157,26 +159,28 @@ func (h *File) put(r ring, p Point) error {
 			b = binary.LittleEndian.AppendUint32(b, math.Float32bits(v))
 		}
 	}
-	binary.LittleEndian.PutUint32(b[12:], sum(b))
-	_, err := h.f.WriteAt(b, r.place(p.Time))
+	binary.LittleEndian.PutUint32(b[12:], checksum(b))
+	_, err := h.f.WriteAt(b, r.offset(p.Time))
 	return err
 }
 
-// sum is the checksum of a record without the place for it.
-func sum(b []byte) uint32 { return crc32.Update(crc32.ChecksumIEEE(b[:12]), crc32.IEEETable, b[16:]) }
+// checksum returns the checksum of a record, which leaves out the checksum field.
+func checksum(b []byte) uint32 {
+	return crc32.Update(crc32.ChecksumIEEE(b[:12]), crc32.IEEETable, b[16:])
+}
 
 // at reads the Point of a time.
 func (h *File) at(r ring, t time.Time) (Point, bool) {
 	b := make([]byte, recordSize)
-	if _, err := h.f.ReadAt(b, r.place(t)); err != nil {
+	if _, err := h.f.ReadAt(b, r.offset(t)); err != nil {
 		return Point{}, false
 	}
-	return read(b, t)
+	return decode(b, t)
 }
 
-// read takes a record for that of a time, if it is.
-func read(b []byte, t time.Time) (p Point, ok bool) {
-	if binary.LittleEndian.Uint64(b) != uint64(t.Unix()) || binary.LittleEndian.Uint32(b[12:]) != sum(b) {
+// decode decodes a record, and reports whether it is intact and belongs to the time t.
+func decode(b []byte, t time.Time) (p Point, ok bool) {
+	if binary.LittleEndian.Uint64(b) != uint64(t.Unix()) || binary.LittleEndian.Uint32(b[12:]) != checksum(b) {
 		return p, false
 	}
 	p = Point{Time: t, Covered: time.Duration(binary.LittleEndian.Uint32(b[8:])) * time.Second}
@@ -187,18 +191,17 @@ func read(b []byte, t time.Time) (p Point, ok bool) {
 	return p, true
 }
 
-// Read returns what is known from a time until another, the oldest first, in steps of so
-// many minutes or hours that there are at most some. Of what is more than a day ago only
-// hours are known.
+// Read returns the points between two times, the oldest first. It chooses a step of whole minutes or hours, so that the
+// period has no more steps than the argument most. A period of more than a day has only hours.
 func (h *File) Read(from, until time.Time, most int) (step time.Duration, list []Point, err error) {
 	r, from, step := plan(from, until, most)
 	b := make([]byte, recordSize*r.size)
-	if _, err := h.f.ReadAt(b, r.first*recordSize); err != nil && !errors.Is(err, io.EOF) { // one that is not full yet ends before
+	if _, err := h.f.ReadAt(b, r.first*recordSize); err != nil && !errors.Is(err, io.EOF) { // a file that is not full yet is shorter
 		return step, nil, err
 	}
 	for t := from; t.Before(until); t = t.Add(r.step) {
-		at := r.place(t) - r.first*recordSize
-		p, ok := read(b[at:at+recordSize], t)
+		at := r.offset(t) - r.first*recordSize
+		p, ok := decode(b[at:at+recordSize], t)
 		if !ok {
 			continue
 		}

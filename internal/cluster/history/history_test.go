@@ -107,7 +107,7 @@ func TestGaps(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if _, err := f.WriteAt([]byte{1}, minutes.place(noon)+20); err != nil {
+	if _, err := f.WriteAt([]byte{1}, minutes.offset(noon)+20); err != nil {
 		t.Fatal(err)
 	}
 	if _, list := look(t, h, noon, noon.Add(time.Hour), 60); len(list) != 2 {
@@ -127,7 +127,7 @@ func TestForeign(t *testing.T) {
 	if _, err := Open(path); err == nil {
 		t.Error("opened to write")
 	}
-	if _, err := Look(path); err == nil {
+	if _, err := OpenReadOnly(path); err == nil {
 		t.Error("opened to read")
 	}
 }

@@ -162,7 +162,10 @@ func (ev *vmEvidence) observeLAN(in *cluster.Instance) {
 // isBetterHost reports whether there is evidence that a host is attached to a segment, or at least better attached than the primary's host.
 func (ev *vmEvidence) isBetterHost(o *observer, in registry.Segment) bool {
 	a := ev.attachment(o, in)
-	return a.Verdict == client.Yes || a.Doubt != client.DoubtPending && o.hearsLAN(in) && ev.isWorseAttached(ev.primary, in)
+	if a.Verdict == client.Yes {
+		return true
+	}
+	return a.Doubt != client.DoubtPending && o.hearsLAN(in) && ev.isWorseAttached(ev.primary, in)
 }
 
 // fallbackHost returns the host that a guest goes back to, because it was reached there and has not been reached since it left.

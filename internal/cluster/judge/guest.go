@@ -208,7 +208,8 @@ func (ev *vmEvidence) shownAddress(seen string) string {
 	}
 	givenUp := slices.ContainsFunc(ev.segments, func(in registry.Segment) bool {
 		f := ev.addressFinding(in)
-		return in.Card == 0 && f.Steady && (f.Result == client.Failed || f.Passes())
+		definite := f.Steady && (f.Result == client.Failed || f.Passes())
+		return in.Card == 0 && definite
 	})
 	if givenUp && ev.servesOverLAN().Verdict != client.Yes {
 		return ""

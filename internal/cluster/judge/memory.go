@@ -153,7 +153,8 @@ func (ev *vmEvidence) rememberBars(p *registry.Proof, r reach) {
 	if barred && r.proven && ev.isDisproved(bar) {
 		delete(p.Barred, here)
 	}
-	if !barred && (r.shownBy.Test != "" || r.Verdict != client.No && ev.fallbackHost(r) != "") {
+	goesBackUnheard := r.Verdict != client.No && ev.fallbackHost(r) != ""
+	if !barred && (r.shownBy.Test != "" || goesBackUnheard) {
 		p.Barred[here] = registry.Bar{HostTest: cmp.Or(r.shownBy, registry.HostTest{Test: client.TestAddress}), Since: ev.now.UTC()}
 	}
 	maps.DeleteFunc(p.Barred, func(host string, b registry.Bar) bool {

@@ -158,7 +158,8 @@ func (sv Survey) machines(i *client.VMInfo, f Facts) (list []client.Component) {
 		votes := i.FT && slices.Contains(f.voters, h.Name)
 		hadCopy := f.copies[h.Name].Alive || slices.ContainsFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.Host == h.Name })
 		missed := lacking && c.State == client.Down && (hadCopy || votes)
-		if missed || slices.Contains(HostsOfCopies(i), h.Name) || h.Witness && votes {
+		votingWitness := h.Witness && votes
+		if missed || votingWitness || slices.Contains(HostsOfCopies(i), h.Name) {
 			list = append(list, c)
 		}
 	}
@@ -210,5 +211,7 @@ func isDown(i *client.VMInfo, subject string) bool {
 func dependsOn(i *client.VMInfo, subject string) bool {
 	kind := client.KindOf(subject)
 	quorum := kind == client.KindEtcd || kind == client.KindHost || kind == client.KindWitness
-	return i.Power && (quorum && i.FT || slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Subject() == subject }))
+	needsQuorum := quorum && i.FT
+	uses := slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Subject() == subject })
+	return i.Power && (needsQuorum || uses)
 }

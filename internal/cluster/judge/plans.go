@@ -73,7 +73,8 @@ func (p Plans) ofComponent(c client.Component) notify.Excuse {
 // IsGoingDown reports whether a machine has been told that it is about to be switched off.
 func (p Plans) IsGoingDown(name string) bool {
 	h := nodeNamed(p.view.Nodes, name)
-	return p.shutdown != nil && !p.shutdown.Starting || h.Leaving() && h.Excused(p.now)
+	clusterShutsDown := p.shutdown != nil && !p.shutdown.Starting
+	return clusterShutsDown || h.Leaving() && h.Excused(p.now)
 }
 
 // OfQuorum excuses the loss of etcd's quorum if all the machines that are missing have an excuse.
@@ -152,7 +153,8 @@ func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
 		}
 	}
 	hasOtherServer := slices.ContainsFunc(p.view.Nodes, func(h client.Node) bool {
-		return !h.Witness && p.ofMachine(h) < notify.Expected && (i.Primary == nil || i.Primary.Node != h.Name)
+		runsPrimary := i.Primary != nil && i.Primary.Node == h.Name
+		return !h.Witness && !runsPrimary && p.ofMachine(h) < notify.Expected
 	})
 	lacksVote := condition.StatusOf(i.Conditions) == condition.StatusNoArbiter
 	for _, h := range p.view.Nodes {

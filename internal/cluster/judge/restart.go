@@ -72,7 +72,8 @@ func (sv Survey) GraceOf(i *client.VMInfo) (registry.Proof, bool) {
 // isHindered reports whether something outside the guest could make its checks fail.
 func (ev *vmEvidence) isHindered(list client.Conditions) bool {
 	return slices.ContainsFunc(list, func(c client.Condition) bool {
-		return condition.Of(c.Kind).Is(condition.Outside) && !condition.Accepted(c) && (c.Host == "" || c.Host == ev.primary.name)
+		concernsPrimary := c.Host == "" || c.Host == ev.primary.name
+		return concernsPrimary && condition.Of(c.Kind).Is(condition.Outside) && !condition.Accepted(c)
 	})
 }
 

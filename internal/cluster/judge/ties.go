@@ -137,12 +137,13 @@ func (sv Survey) orderRules() (list []condition.Finding) {
 	return list
 }
 
-// fenceRule finds the fence devices that would not be used. A device that nobody has asked lately keeps its last state.
+// fenceRule finds the fence devices that would not be used. A device that nobody has asked recently keeps its last state.
 func (sv Survey) fenceRule() (list []condition.Finding) {
 	for _, h := range sv.nodes {
 		_, exists := sv.snapshot.FenceDevices[h.Name]
 		trouble, pending := sv.snapshot.FenceTrouble(h.Name)
-		if exists && trouble != "" && (!pending || sv.hadCondition(condition.FenceFailing, h.Name)) {
+		known := !pending || sv.hadCondition(condition.FenceFailing, h.Name)
+		if exists && trouble != "" && known {
 			list = append(list, condition.Finding{Kind: condition.FenceFailing, Subject: h.Name, Summary: "the fence device of " + h.Name + " is not ready", Evidence: trouble})
 		}
 	}

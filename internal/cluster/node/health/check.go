@@ -36,7 +36,7 @@ const (
 // outcome is what one check of a store or a switch has found.
 type outcome struct {
 	troubles map[string]string // by subject; empty for those that passed
-	space    registry.Space    // of a store; zero if it does not tell
+	space    registry.Space    // of a store; zero if the store does not report it
 	again    time.Duration     // when to check again
 }
 
@@ -50,7 +50,7 @@ func check(ctx context.Context, t judge.Target) outcome {
 	case client.KindStore:
 		var found nbd.Condition
 		if found, err = nbd.Probe(ctx, t.Address, t.Exports); err == nil {
-			space = roughly(found.Space.Free, found.Space.Size)
+			space = roundSpace(found.Space.Free, found.Space.Size)
 			for _, export := range t.Exports {
 				troubles[client.Subject(client.KindExport, t.Name+"/"+export)] = ""
 			}
@@ -63,7 +63,8 @@ func check(ctx context.Context, t judge.Target) outcome {
 		}
 	case client.KindSwitch:
 		var logged bool
-		if logged, err = netswitch.Ping(ctx, t.Address); logged {
+		logged, err = netswitch.Ping(ctx, t.Address)
+		if logged {
 			again = oldSwitchEvery
 		}
 	}
@@ -87,7 +88,7 @@ func TroubleOf(err error, failed bool) string {
 
 // checker holds this host's own checks. Its zero value is ready for use.
 type checker struct {
-	answered sync.Map // when the LAN of each bridge and uplink last has, by device
+	answered sync.Map // by device: when the LAN of each bridge and uplink has last answered
 
 	mu         sync.Mutex
 	results    map[string]*result        // by subject
@@ -95,7 +96,7 @@ type checker struct {
 	running    map[string]bool           // targets that are being checked
 	space      map[string]registry.Space // by a store's address
 	recoveries []judge.Recovery          // since takeRecoveries
-	reached    map[string]time.Time      // by the kind of target: when one has last answered
+	reached    map[string]time.Time      // by the kind of target: when any such target has last answered
 }
 
 // result is a check, and the failures that have not changed it yet.
@@ -106,28 +107,29 @@ type result struct {
 	first    time.Time // of these failures
 }
 
-// note enters the result of a check that began at a time.
-func (k *checker) note(subject, trouble string, at time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.results == nil {
-		k.results = map[string]*result{}
+// note records the result of a check that began at a time.
+func (ch *checker) note(subject, trouble string, at time.Time) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if ch.results == nil {
+		ch.results = map[string]*result{}
 	}
-	r := k.results[subject]
+	r := ch.results[subject]
 	if r == nil {
 		r = &result{Check: registry.Check{Subject: subject}}
-		k.results[subject] = r
+		ch.results[subject] = r
 	}
 	at = at.UTC()
 	if trouble == "" {
 		if r.Trouble != "" {
-			k.recoveries = local.Last(append(k.recoveries, judge.Recovery{Subject: subject, Trouble: r.Trouble, Span: registry.Span{From: r.Since, To: at}}), keptRecoveries)
+			ch.recoveries = local.Last(append(ch.recoveries, judge.Recovery{Subject: subject, Trouble: r.Trouble, Span: registry.Span{From: r.Since, To: at}}), keptRecoveries)
 			r.Trouble, r.Since = "", at
 		}
 		r.known, r.failures = true, 0
 		return
 	}
-	if r.failures++; r.failures == 1 {
+	r.failures++
+	if r.failures == 1 {
 		r.first = at
 	}
 	if r.failures >= judge.FailuresToReport { // the cause may change while the outage lasts
@@ -136,37 +138,37 @@ func (k *checker) note(subject, trouble string, at time.Time) {
 }
 
 // Checks returns the current results, sorted by subject.
-func (k *checker) Checks() (list []registry.Check) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, key := range slices.Sorted(maps.Keys(k.results)) {
-		if r := k.results[key]; r.known {
+func (ch *checker) Checks() (list []registry.Check) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	for _, key := range slices.Sorted(maps.Keys(ch.results)) {
+		if r := ch.results[key]; r.known {
 			list = append(list, r.Check)
 		}
 	}
 	return list
 }
 
-func (k *checker) storeSpace() map[string]registry.Space {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return maps.Clone(k.space)
+func (ch *checker) storeSpace() map[string]registry.Space {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return maps.Clone(ch.space)
 }
 
-func (k *checker) takeRecoveries() (list []judge.Recovery) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	list, k.recoveries = k.recoveries, nil
+func (ch *checker) takeRecoveries() (list []judge.Recovery) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	list, ch.recoveries = ch.recoveries, nil
 	return list
 }
 
 // start begins the checks of servers that are due, each in a goroutine of wg, so that a server that does not
 // answer delays no other check. It forgets what is no longer a target or a node.
-func (k *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[string]judge.Target, nodes []client.Node, now time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.due == nil {
-		k.due, k.running, k.space = map[string]time.Time{}, map[string]bool{}, map[string]registry.Space{}
+func (ch *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[string]judge.Target, nodes []client.Node, now time.Time) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if ch.due == nil {
+		ch.due, ch.running, ch.space = map[string]time.Time{}, map[string]bool{}, map[string]registry.Space{}
 	}
 	wanted := map[string]bool{}
 	for _, h := range nodes {
@@ -179,38 +181,39 @@ func (k *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[str
 		for _, s := range t.Subjects() {
 			wanted[s] = true
 		}
-		if (t.Kind == client.KindStore || t.Kind == client.KindSwitch) && !k.running[key] && !now.Before(k.due[key]) {
-			k.running[key] = true
-			wg.Go(func() { k.run(ctx, key, t, now) })
+		remote := t.Kind == client.KindStore || t.Kind == client.KindSwitch
+		if remote && !ch.running[key] && !now.Before(ch.due[key]) {
+			ch.running[key] = true
+			wg.Go(func() { ch.run(ctx, key, t, now) })
 		}
 	}
-	maps.DeleteFunc(k.results, func(key string, _ *result) bool { return !wanted[key] })
-	maps.DeleteFunc(k.due, func(key string, _ time.Time) bool { return !wanted[key] })
-	maps.DeleteFunc(k.space, func(address string, _ registry.Space) bool { return !wanted[client.Subject(client.KindStore, address)] })
+	maps.DeleteFunc(ch.results, func(key string, _ *result) bool { return !wanted[key] })
+	maps.DeleteFunc(ch.due, func(key string, _ time.Time) bool { return !wanted[key] })
+	maps.DeleteFunc(ch.space, func(address string, _ registry.Space) bool { return !wanted[client.Subject(client.KindStore, address)] })
 }
 
-func (k *checker) run(ctx context.Context, key string, t judge.Target, began time.Time) {
+func (ch *checker) run(ctx context.Context, key string, t judge.Target, began time.Time) {
 	found := check(ctx, t)
 	for subject, trouble := range found.troubles {
 		if ctx.Err() == nil {
-			k.note(subject, trouble, began)
+			ch.note(subject, trouble, began)
 		}
 	}
 	if found.troubles[client.Subject(t.Kind, t.Name)] == "" {
-		k.noteReached(t.Kind, began)
+		ch.noteReached(t.Kind, began)
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	delete(k.running, key)
-	k.due[key] = began.Add(found.again)
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	delete(ch.running, key)
+	ch.due[key] = began.Add(found.again)
 	if found.space.Size > 0 {
-		k.space[t.Name] = found.space
+		ch.space[t.Name] = found.space
 	} else if t.Kind == client.KindStore {
-		delete(k.space, t.Name)
+		delete(ch.space, t.Name)
 	}
 }
 
-// roughly rounds the free space down to a thousandth of the size, so that a host's record does not change with every write.
-func roughly(free, size uint64) registry.Space {
+// roundSpace rounds the free space down to a thousandth of the size, so that a host's record does not change with every write.
+func roundSpace(free, size uint64) registry.Space {
 	return registry.Space{Free: free - free%max(size/1000, 1), Size: size}
 }

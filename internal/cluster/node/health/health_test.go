@@ -138,11 +138,11 @@ func TestChecks(t *testing.T) {
 
 // An outage keeps its start, and shows its present cause.
 func TestCauseOfOutageChanges(t *testing.T) {
-	var k checker
+	var ch checker
 	for i, trouble := range []string{"read-only", "read-only", "not mounted"} {
-		k.note("drive", trouble, noon.Add(time.Duration(i)*time.Second))
+		ch.note("drive", trouble, noon.Add(time.Duration(i)*time.Second))
 	}
-	if c := k.Checks()[0]; c.Trouble != "not mounted" || !c.Since.Equal(noon) {
+	if c := ch.Checks()[0]; c.Trouble != "not mounted" || !c.Since.Equal(noon) {
 		t.Errorf("%+v", c)
 	}
 }

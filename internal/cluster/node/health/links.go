@@ -21,7 +21,7 @@ import (
 	"tandem/internal/cluster/paths"
 )
 
-// NewLinkChecks returns the pass that has the other hosts probed, from the moment this one is in a cluster.
+// NewLinkChecks returns the pass that probes the links to the other hosts, once this host is in a cluster.
 func (hm *Monitor) NewLinkChecks() func(context.Context) {
 	var watch system.LinkWatch
 	var name string
@@ -30,7 +30,8 @@ func (hm *Monitor) NewLinkChecks() func(context.Context) {
 	return func(ctx context.Context) {
 		if watch == nil {
 			var self paths.Host
-			if name, self = hm.linkIdentity(); self == nil {
+			name, self = hm.linkIdentity()
+			if self == nil {
 				return
 			}
 			if b, err := os.ReadFile(path); err != nil || json.Unmarshal(b, &peers) != nil {
@@ -68,7 +69,8 @@ func (hm *Monitor) linkIdentity() (name string, self paths.Host) {
 	if hm.records.Settings() == nil {
 		return "", nil
 	}
-	if self = hm.local.LinkAddresses(hm.records.Settings()); hm.local.SecondAddress.IsValid() && len(self) == 1 {
+	self = hm.local.LinkAddresses(hm.records.Settings())
+	if hm.local.SecondAddress.IsValid() && len(self) == 1 {
 		hm.local.Log.Warn("--second-address is ignored: give another address of the same IP version as the first", "first", hm.records.Settings().Address)
 	}
 	return hm.records.Self(), self
@@ -84,5 +86,5 @@ func linkPeers(self string, nodes []client.Node) map[string]paths.Host {
 	return peers
 }
 
-// Narrow returns which machines get only the small packets of this one.
+// Narrow returns the machines that get only this machine's small packets, because the MTU of the path is too low.
 func (hm *Monitor) Narrow() map[string]bool { return *cmp.Or(hm.narrow.Load(), new(map[string]bool)) }

@@ -19,7 +19,7 @@ import (
 	"tandem/internal/cluster/wiring"
 )
 
-// localChecks are those of this host's own bridges, uplinks and drives. None of them waits for anything.
+// localChecks checks this host's own bridges, uplinks and drives. No check blocks.
 type localChecks struct {
 	devices system.Devices
 	lan     uplink.Config
@@ -30,28 +30,28 @@ type localChecks struct {
 }
 
 // run checks what the VMs of a view use.
-func (l *localChecks) run(k *checker, v *judge.View, now time.Time) {
-	looked := map[string]error{}
-	look := func(device string) error {
-		if _, done := looked[device]; !done {
-			looked[device] = l.look(k, v, device, now)
+func (l *localChecks) run(ch *checker, v *judge.View, now time.Time) {
+	checked := map[string]error{}
+	checkDevice := func(device string) error {
+		if _, done := checked[device]; !done {
+			checked[device] = l.checkDevice(ch, v, device, now)
 		}
-		return looked[device]
+		return checked[device]
 	}
 	for key, t := range v.Targets {
 		var err error
 		switch t.Kind {
 		case client.KindBridge:
-			err = look(t.Name)
+			err = checkDevice(t.Name)
 		case client.KindUplink:
-			ip, _ := netip.ParseAddr(t.Address) // it was one before it was a text
+			ip, _ := netip.ParseAddr(t.Address) // the text was made from a valid address
 			switch state := l.wiring(ip); {
 			case state.Trouble != nil:
 				err = state.Trouble
 			case state.Uplink == "": // it is not wired yet
 				continue
 			default:
-				if err = look(state.Uplink); err != nil {
+				if err = checkDevice(state.Uplink); err != nil {
 					err = fmt.Errorf("%s: %w", state.Uplink, err)
 				}
 			}
@@ -65,26 +65,27 @@ func (l *localChecks) run(k *checker, v *judge.View, now time.Time) {
 		default:
 			continue
 		}
-		k.note(key, TroubleOf(err, err != nil), now)
+		ch.note(key, TroubleOf(err, err != nil), now)
 	}
 	for device, w := range l.bridges {
-		if _, used := looked[device]; !used {
+		if _, used := checked[device]; !used {
 			w.Close()
 			delete(l.bridges, device)
-			k.answered.Delete(device)
+			ch.answered.Delete(device)
 		}
 	}
 }
 
-// look returns why a device does not reach its LAN.
-func (l *localChecks) look(k *checker, v *judge.View, device string, now time.Time) error {
+// checkDevice returns why a device does not reach its LAN.
+func (l *localChecks) checkDevice(ch *checker, v *judge.View, device string, now time.Time) error {
 	if l.bridges[device] == nil {
 		l.bridges[device] = l.devices.WatchBridge(device, l.lan)
 	}
 	hosts, guests := stationsOf(v)
 	err := l.bridges[device].Look(now, hosts, guests, len(l.bridges))
-	if k.answered.Store(device, l.bridges[device].Answered()); err == nil {
-		k.noteReached(client.KindBridge, cmp.Or(l.bridges[device].Answered(), now)) // where nothing ever answers, the carrier must do
+	ch.answered.Store(device, l.bridges[device].Answered())
+	if err == nil {
+		ch.noteReached(client.KindBridge, cmp.Or(l.bridges[device].Answered(), now)) // where nothing ever answers, a carrier is enough
 	}
 	return err
 }
@@ -96,7 +97,7 @@ func (hm *Monitor) UplinkAnswered(ip netip.Addr) (at time.Time, watched bool) {
 	return at, watched
 }
 
-// SetWiring takes what this server has made of each routed address.
+// SetWiring stores the state of each routed address on this server.
 func (hm *Monitor) SetWiring(states map[netip.Addr]wiring.State) { hm.wired.Store(&states) }
 
 // Wiring returns the state of a routed address on this server, which is zero before it is wired.

@@ -39,7 +39,7 @@ var (
 		copyUsableDesc, resyncLeftDesc, diskFreeDesc, diskSizeDesc, storeFreeDesc, storeSizeDesc, guestAnswersDesc, failoverWorksDesc, evidenceAgeDesc}
 )
 
-// CollectHealth exports the health of components. One that no host has checked is left out.
+// CollectHealth exports the health of components. A component that no host has checked is left out.
 func (hm *Monitor) CollectHealth(out chan<- prometheus.Metric) {
 	view := hm.View.Load()
 	if view == nil {
@@ -53,7 +53,7 @@ func (hm *Monitor) CollectHealth(out chan<- prometheus.Metric) {
 	descs := map[string]*prometheus.Desc{client.KindWitness: witnessUpDesc, client.KindStore: storeUpDesc, client.KindSwitch: switchUpDesc, client.KindLink: linkUpDesc}
 	for _, c := range hm.Components() {
 		if d := descs[c.Kind]; d != nil && c.State != client.Unknown {
-			gauge(d, *Part(new(c.State == client.Up)), c.Name)
+			gauge(d, *AsNumber(new(c.State == client.Up)), c.Name)
 		}
 	}
 	if hm.records.Trouble() != nil {
@@ -72,13 +72,13 @@ func (hm *Monitor) CollectHealth(out chan<- prometheus.Metric) {
 	}
 	for _, i := range view.VMs {
 		for _, c := range i.DiskCopies {
-			gauge(copyUsableDesc, *Part(new(c.Usable())), i.Name, c.Host)
+			gauge(copyUsableDesc, *AsNumber(new(c.Usable())), i.Name, c.Host)
 			if c.State == client.DiskSynchronizing {
 				gauge(resyncLeftDesc, float64(c.Total-min(c.Done, c.Total)), i.Name, c.Host)
 			}
 		}
 		for _, c := range i.Health {
-			works := *Part(new(c.State != client.Down))
+			works := *AsNumber(new(c.State != client.Down))
 			switch {
 			case c.State == client.Unknown:
 			case c.Kind == client.KindDisk:
@@ -101,7 +101,7 @@ func collectAnswers(i *client.VMInfo, gauge func(*prometheus.Desc, float64, ...s
 	}
 	for d, a := range map[*prometheus.Desc]client.Answer{guestAnswersDesc: i.GuestAnswers, failoverWorksDesc: i.FailoverWorks} {
 		if a.Verdict != client.NotKnown && (i.FT || d == guestAnswersDesc) {
-			gauge(d, *Part(new(a.Verdict == client.Yes)), i.Name)
+			gauge(d, *AsNumber(new(a.Verdict == client.Yes)), i.Name)
 		}
 		ages := map[[3]string]float64{} // of a card's VLANs, the oldest counts
 		for _, o := range a.Evidence {
@@ -115,8 +115,8 @@ func collectAnswers(i *client.VMInfo, gauge func(*prometheus.Desc, float64, ...s
 	}
 }
 
-// Part counts a yes as 1, so that a mean is the part of the time.
-func Part(yes *bool) *float64 {
+// AsNumber converts true to 1 and false to 0, so that a mean gives the share of the time. It returns nil for nil.
+func AsNumber(yes *bool) *float64 {
 	switch {
 	case yes == nil:
 		return nil

@@ -35,7 +35,7 @@ const (
 	journalFile = "outages.json"
 )
 
-// Monitor is a daemon's knowledge of health.
+// Monitor holds this host's checks and evidence, and its newest view of the cluster's health.
 type Monitor struct {
 	local   *local.Host
 	records *records.Records
@@ -44,7 +44,7 @@ type Monitor struct {
 	checker
 	View atomic.Pointer[judge.View]    // the newest
 	gap  atomic.Pointer[registry.Span] // the last period in which this host could not read etcd
-	read atomic.Pointer[time.Time]     // when it last could
+	read atomic.Pointer[time.Time]     // when this host last read etcd
 	own  atomic.Pointer[Own]
 
 	order  atomic.Pointer[registry.FenceOrder]
@@ -92,14 +92,16 @@ func (hm *Monitor) Hear(members []etcd.Member, answered, stuck map[uint64]bool, 
 	}
 }
 
-// Current returns the newest view, or nil if this host has not been able to renew it. Only that view speaks for the cluster.
+// Current returns the newest view, or nil if this host has not been able to update it. An older view must not be taken for the cluster's state.
 func (hm *Monitor) Current() *judge.View {
 	v := hm.View.Load()
-	if v == nil || time.Since(v.Made) > 2*local.LoadEvery || hm.records.Trouble() != nil || hm.records.Client() == nil {
+	if v == nil || time.Since(v.Made) > 2*local.LoadEvery || !hm.hasEtcd() {
 		return nil
 	}
 	return v
 }
+
+func (hm *Monitor) hasEtcd() bool { return hm.records.Trouble() == nil && hm.records.Client() != nil }
 
 // VM returns a VM as the newest view has it.
 func (hm *Monitor) VM(name string) (client.VMInfo, bool) {
@@ -121,7 +123,7 @@ func (hm *Monitor) Components() []client.Component {
 	switch {
 	case v == nil, errors.Is(hm.records.Obstacle(), records.ErrRemoved):
 		return nil
-	case hm.records.Trouble() == nil && hm.records.Client() != nil:
+	case hm.hasEtcd():
 		return v.Components
 	}
 	down := client.Component{Kind: client.KindEtcd, State: client.Down, Detail: "this host cannot use it"}
@@ -148,7 +150,7 @@ func (hm *Monitor) IsStarting() bool {
 	return hm.View.Load() == nil && time.Since(hm.began) < startTime
 }
 
-// Conditions lists those of the cluster. trouble is why this host cannot use etcd, if it can't.
+// Conditions lists the conditions of the cluster. trouble is why this host cannot use etcd, if it can't.
 func (hm *Monitor) Conditions(trouble string) client.Conditions {
 	v := cmp.Or(hm.View.Load(), &judge.View{})
 	switch {
@@ -171,10 +173,12 @@ func (hm *Monitor) Conditions(trouble string) client.Conditions {
 // ProtectedHere reports whether a VM whose primary is on this host is protected.
 func (hm *Monitor) ProtectedHere(vm string, status control.Status) bool {
 	i, _ := hm.VM(vm)
-	return status.State == control.Protected && i.Protected && hm.records.Trouble() == nil && hm.records.Votes().Enough() && hm.records.Votes().Survives(judge.HostsOfCopies(&i)...)
+	votes := hm.records.Votes()
+	backupCouldClaim := hm.records.Trouble() == nil && votes.Enough() && votes.Survives(judge.HostsOfCopies(&i)...)
+	return status.State == control.Protected && i.Protected && backupCouldClaim
 }
 
-// NewChecks returns the pass that starts a server's checks, and what releases their sockets after the last pass.
+// NewChecks returns the pass that starts a server's checks, and a function that closes their sockets after the last pass.
 func (hm *Monitor) NewChecks() (pass func(context.Context), end func()) {
 	own := &localChecks{devices: hm.local.System, lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]system.BridgeWatch{}, wiring: hm.Wiring}
 	return func(ctx context.Context) {
@@ -305,6 +309,9 @@ func (hm *Monitor) GuestIsUp(vm string) bool {
 // IsWhole reports whether all machines are up, and every VM that should be protected is.
 func (hm *Monitor) IsWhole() bool {
 	v := hm.View.Load()
-	return v != nil && !slices.ContainsFunc(v.Components, client.Component.Failed) &&
-		!slices.ContainsFunc(v.VMs, func(i client.VMInfo) bool { return i.Power && i.FT && !i.IsPaired() && !i.Off() })
+	lacksBackup := func(i client.VMInfo) bool {
+		runs := i.Power && !i.Off()
+		return runs && i.FT && !i.IsPaired()
+	}
+	return v != nil && !slices.ContainsFunc(v.Components, client.Component.Failed) && !slices.ContainsFunc(v.VMs, lacksBackup)
 }

@@ -49,13 +49,13 @@ func (hm *Monitor) ServiceAnswers(vm string) *bool {
 	return new(f.Result == client.Passed && (hm.records.Trouble() != nil || i.GuestAnswers.Verdict != client.No))
 }
 
-// StillRunning returns those of some machines that answer test frames on the LAN.
+// StillRunning returns the machines in a list that answer test frames on the LAN.
 func (hm *Monitor) StillRunning(machines []string) []string {
 	heard := hm.evidence().Heard
 	return slices.DeleteFunc(slices.Clone(machines), func(name string) bool { return !slices.Contains(heard, name) })
 }
 
-// ServedElsewhere returns Own.Served.
+// ServedElsewhere lists the VMs that answer from another host while this host has no quorum.
 func (hm *Monitor) ServedElsewhere() []string { return hm.evidence().Served }
 
 // LacksLAN reports whether this host has bridges or uplinks for VMs, and none of them reaches its LAN.
@@ -75,7 +75,7 @@ func (hm *Monitor) CutOffSince(s client.Spec) time.Time {
 	return time.Time{}
 }
 
-// JustLostEtcd reports whether etcd answered so lately that this host may not have noticed yet that it has lost its LAN too.
+// JustLostEtcd reports whether etcd answered so recently that this host may not have noticed yet that it has lost its LAN too.
 func (hm *Monitor) JustLostEtcd(now time.Time) bool {
 	read := hm.read.Load()
 	return read != nil && now.Sub(*read) < hm.local.LAN.Timeout+judge.OtherGrace

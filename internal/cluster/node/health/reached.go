@@ -13,20 +13,20 @@ import (
 )
 
 // noteReached notes that a bridge's LAN, a store or a switch has answered at some time.
-func (k *checker) noteReached(kind string, at time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.reached == nil {
-		k.reached = map[string]time.Time{}
+func (ch *checker) noteReached(kind string, at time.Time) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if ch.reached == nil {
+		ch.reached = map[string]time.Time{}
 	}
-	if at.After(k.reached[kind]) {
-		k.reached[kind] = at
+	if at.After(ch.reached[kind]) {
+		ch.reached[kind] = at
 	}
 }
 
-// Reached returns the last time since which this host has had answers from a LAN, a store and a switch, as far as VMs use those,
-// and how often such answers come. One of each kind is enough, because another may be silent for all hosts.
-// The time is zero if the host does not know what VMs use.
+// Reached returns a time since which this host has had an answer from each kind of target that VMs use: a LAN, a store and a
+// switch. One target of each kind is enough, because another may be silent for all hosts. every is the usual time between two answers.
+// The time is zero if the host does not know what the VMs use.
 func (hm *Monitor) Reached(now time.Time) (at time.Time, every time.Duration) {
 	v := hm.View.Load()
 	if v == nil {

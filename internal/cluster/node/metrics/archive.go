@@ -36,9 +36,9 @@ func collectArchives(out chan<- prometheus.Metric, vms []client.VMInfo) {
 		if a == nil {
 			continue
 		}
-		gauge(archiveBehindDesc, *health.Part(&a.Behind))
+		gauge(archiveBehindDesc, *health.AsNumber(&a.Behind))
 		for _, kind := range client.RiskKinds {
-			gauge(archiveRiskDesc, *health.Part(new(slices.ContainsFunc(a.Risks, func(r client.ArchiveRisk) bool { return r.Kind == kind }))), string(kind))
+			gauge(archiveRiskDesc, *health.AsNumber(new(slices.ContainsFunc(a.Risks, func(r client.ArchiveRisk) bool { return r.Kind == kind }))), string(kind))
 		}
 		if !a.Proven.IsZero() {
 			gauge(archiveProvenDesc, float64(a.Proven.Unix()))
@@ -50,7 +50,7 @@ func collectArchives(out chan<- prometheus.Metric, vms []client.VMInfo) {
 		}
 		if !a.Verified.IsZero() {
 			gauge(archiveVerifiedDesc, float64(a.Verified.Unix()))
-			gauge(archiveUnprovenDesc, *health.Part(new(a.VerifyError != "")))
+			gauge(archiveUnprovenDesc, *health.AsNumber(new(a.VerifyError != "")))
 		}
 	}
 }

@@ -74,7 +74,7 @@ var metrics = []metric{
 	newMetric("tandem_guest_crashes_total", "Kernel panics and expired watchdogs since the VM was started. A failover keeps the count.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(processes.CrashOf(s).Count) }),
 	newMetric("tandem_guest_crashed", "1 if the guest has crashed and has not been reset since.", prometheus.GaugeValue,
-		func(s control.Status) float64 { return *health.Part(new(processes.CrashOf(s).Down != "")) }),
+		func(s control.Status) float64 { return *health.AsNumber(new(processes.CrashOf(s).Down != "")) }),
 	newMetric("tandem_clone_pause_seconds", "How long the guest was paused when it was last copied to a new backup.", prometheus.GaugeValue,
 		func(s control.Status) float64 { return s.ClonePause }),
 	newMetric("tandem_checkpoints_total", "Checkpoints that the primary of a VM on KVM has taken.", prometheus.CounterValue,
@@ -173,7 +173,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 			wanted := v.Power && observe.InstanceOf(s, v).Primary.State != cluster.PoweredOff
 			gauge(wantedDesc, wanted, v.Name)
 			gauge(ftDesc, wanted && v.FT, v.Name)
-			out <- prometheus.MustNewConstMetric(backupsWantedDesc, prometheus.GaugeValue, *health.Part(new(wanted && v.FT))*float64(max(v.Spec.Backups, 1)), v.Name)
+			out <- prometheus.MustNewConstMetric(backupsWantedDesc, prometheus.GaugeValue, *health.AsNumber(new(wanted && v.FT))*float64(max(v.Spec.Backups, 1)), v.Name)
 		}
 		for _, h := range s.Nodes {
 			if set != nil && h.Name == set.Name && h.Certificate.Until != 0 {

@@ -7,7 +7,7 @@ import (
 	"tandem/internal/host/control"
 )
 
-// addCheckpoints adds the checkpoints that were taken meanwhile.
+// addCheckpoints adds the checkpoints that were taken between two statuses.
 func addCheckpoints(x *client.Sample, st, last control.Status, seconds float64) {
 	if now, was := st.Checkpoints, last.Checkpoints; now != nil && was != nil && now.Count > was.Count {
 		n := float64(now.Count - was.Count)
@@ -15,7 +15,7 @@ func addCheckpoints(x *client.Sample, st, last control.Status, seconds float64) 
 	}
 }
 
-// addGuest adds what the guest used meanwhile.
+// addGuest adds what the guest has used between two statuses.
 func addGuest(x *client.Sample, st, last control.Status, seconds float64) {
 	if st.Guest == nil || last.Guest == nil || st.Guest.Busy < last.Guest.Busy {
 		return

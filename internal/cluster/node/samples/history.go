@@ -32,13 +32,13 @@ import (
 
 const historyDir = "history"
 
-// figure is a number of a Sample that is kept.
+// figure is a field of a Sample that the history keeps.
 type figure struct {
 	name string // as in a Sample
 	of   func(client.Sample) *float64
 }
 
-// figures are the columns of a history, which files have in this order: new ones come last.
+// figures are the columns of a history. The files store them in this order, so a new figure goes last.
 var figures = []figure{
 	{"execution_lag_seconds", func(s client.Sample) *float64 { return &s.Lag }},
 	{"log_bytes_per_second", func(s client.Sample) *float64 { return &s.LogRate }},
@@ -51,9 +51,9 @@ var figures = []figure{
 	{"guest_disk_written_bytes_per_second", func(s client.Sample) *float64 { return s.DiskWritten }},
 	{"guest_network_received_bytes_per_second", func(s client.Sample) *float64 { return s.Received }},
 	{"guest_network_sent_bytes_per_second", func(s client.Sample) *float64 { return s.Sent }},
-	{"service_answers", func(s client.Sample) *float64 { return health.Part(s.Answers) }},
+	{"service_answers", func(s client.Sample) *float64 { return health.AsNumber(s.Answers) }},
 	{"protected", func(s client.Sample) *float64 {
-		return health.Part(cmp.Or(s.Protected, new(s.State == control.Protected)))
+		return health.AsNumber(cmp.Or(s.Protected, new(s.State == control.Protected)))
 	}},
 }
 
@@ -61,13 +61,13 @@ var figures = []figure{
 type historyWriter struct {
 	dir     string
 	log     *slog.Logger
-	done    time.Time // minutes until then are kept
+	done    time.Time // the minutes before this time have been collected
 	saved   time.Time
 	sparing bool // it writes only every spareTime, for a witness's memory card
 
 	mu      sync.Mutex
 	unsaved map[string][]history.Point // by VM, the oldest first
-	said    bool                       // that something can't be written
+	warned  bool                       // a write error has been logged
 }
 
 const spareTime = 30 * time.Minute
@@ -75,35 +75,36 @@ const spareTime = 30 * time.Minute
 // late is how long after the end of a minute the samples of all hosts have arrived.
 const late = 5 * time.Second
 
-// due reports that a minute is complete.
-func (k *historyWriter) due(now time.Time) bool {
-	return now.Add(-late).Truncate(time.Minute).After(k.done)
+// due reports whether another minute is complete.
+func (w *historyWriter) due(now time.Time) bool {
+	return now.Add(-late).Truncate(time.Minute).After(w.done)
 }
 
 // add adds the complete minutes of some samples, which are in order. A minute that is already stored stays as it is.
-func (k *historyWriter) add(list []client.Sample, now time.Time) {
-	k.done = now.Add(-late).Truncate(time.Minute)
+func (w *historyWriter) add(list []client.Sample, now time.Time) {
+	w.done = now.Add(-late).Truncate(time.Minute)
 	if len(list) == 0 {
 		return
 	}
-	first := now.Add(-keptSamples * sampleEvery).Truncate(time.Minute).Add(time.Minute) // of the one before some is missing
+	first := now.Add(-keptSamples * sampleEvery).Truncate(time.Minute).Add(time.Minute) // the minute before it lacks some samples
 	vms := map[string][]client.Sample{}
 	for _, s := range list {
-		if !s.Time.Before(first) && s.Time.Before(k.done) {
+		if !s.Time.Before(first) && s.Time.Before(w.done) {
 			vms[s.VM] = append(vms[s.VM], s)
 		}
 	}
-	if k.collect(vms); !k.sparing || now.Sub(k.saved).Abs() >= spareTime {
-		k.saved = now
-		k.flush()
+	w.collect(vms)
+	if !w.sparing || now.Sub(w.saved).Abs() >= spareTime {
+		w.saved = now
+		w.flush()
 	}
 }
 
-func (k *historyWriter) collect(vms map[string][]client.Sample) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.unsaved == nil {
-		k.unsaved = map[string][]history.Point{}
+func (w *historyWriter) collect(vms map[string][]client.Sample) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.unsaved == nil {
+		w.unsaved = map[string][]history.Point{}
 	}
 	for vm, list := range vms {
 		for len(list) > 0 {
@@ -111,29 +112,29 @@ func (k *historyWriter) collect(vms map[string][]client.Sample) {
 			for n < len(list) && list[n].Time.Before(minute.Add(time.Minute)) {
 				n++
 			}
-			k.unsaved[vm], list = append(k.unsaved[vm], pointOf(minute, list[:n])), list[n:]
+			w.unsaved[vm], list = append(w.unsaved[vm], pointOf(minute, list[:n])), list[n:]
 		}
 	}
 }
 
 // flush writes the minutes that are only in memory.
-func (k *historyWriter) flush() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for vm, points := range k.unsaved {
-		if err := k.write(vm, points); err != nil && !k.said {
-			k.said = true
-			k.log.Warn("could not save the history of a VM", "vm", vm, "err", err)
+func (w *historyWriter) flush() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for vm, points := range w.unsaved {
+		if err := w.write(vm, points); err != nil && !w.warned {
+			w.warned = true
+			w.log.Warn("could not save the history of a VM", "vm", vm, "err", err)
 		}
 	}
-	k.unsaved = nil
+	w.unsaved = nil
 }
 
-func (k *historyWriter) write(vm string, points []history.Point) error {
-	if err := os.MkdirAll(k.dir, 0o700); err != nil {
+func (w *historyWriter) write(vm string, points []history.Point) error {
+	if err := os.MkdirAll(w.dir, 0o700); err != nil {
 		return err
 	}
-	h, err := history.Open(filepath.Join(k.dir, vm))
+	h, err := history.Open(filepath.Join(w.dir, vm))
 	if err != nil {
 		return err
 	}
@@ -165,22 +166,22 @@ func pointOf(minute time.Time, list []client.Sample) history.Point {
 }
 
 // forget removes the history of deleted VMs.
-func (k *historyWriter) forget(s *registry.Snapshot) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	maps.DeleteFunc(k.unsaved, func(vm string, points []history.Point) bool {
+func (w *historyWriter) forget(s *registry.Snapshot) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.unsaved, func(vm string, points []history.Point) bool {
 		v, exists := s.VM(vm)
 		return !exists || points[0].Time.Before(v.Made.Truncate(time.Minute))
 	})
-	list, _ := os.ReadDir(k.dir)
+	list, _ := os.ReadDir(w.dir)
 	for _, f := range list {
-		if v, is := s.VM(f.Name()); !is || local.Predates(filepath.Join(k.dir, f.Name()), v) {
-			os.Remove(filepath.Join(k.dir, f.Name()))
+		if v, is := s.VM(f.Name()); !is || local.Predates(filepath.Join(w.dir, f.Name()), v) {
+			os.Remove(filepath.Join(w.dir, f.Name()))
 		}
 	}
 }
 
-// Bounds of the points that one may ask for.
+// The default and the limit for the number of points in a request.
 const (
 	usualPoints = 300
 	mostPoints  = 1500 // a day's minutes
@@ -227,7 +228,7 @@ func (sp *Sampler) stored(v client.VM, since, now time.Time, points int) (client
 	if local.Predates(path, v) {
 		return none, nil
 	}
-	h, err := history.Look(path)
+	h, err := history.OpenReadOnly(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return none, nil
 	}

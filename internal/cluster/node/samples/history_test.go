@@ -19,7 +19,7 @@ import (
 // Samples become the history of their VMs once their minute is over, once, whoever took
 // them; what a VM leaves behind goes with it.
 func TestHistoryWriter(t *testing.T) {
-	k := historyWriter{dir: filepath.Join(t.TempDir(), historyDir), log: slog.New(slog.DiscardHandler)}
+	w := historyWriter{dir: filepath.Join(t.TempDir(), historyDir), log: slog.New(slog.DiscardHandler)}
 	begin := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	var list []client.Sample
 	for i := range 200 {
@@ -30,13 +30,13 @@ func TestHistoryWriter(t *testing.T) {
 		list = append(list, x)
 	}
 	for _, now := range []int{122, 126, 130, 200} {
-		if at := begin.Add(time.Duration(now) * time.Second); k.due(at) != (now == 122 || now == 126 || now == 200) {
-			t.Errorf("%d s: due %v", now, k.due(at))
-		} else if k.due(at) {
-			k.add(list[:now], at)
+		if at := begin.Add(time.Duration(now) * time.Second); w.due(at) != (now == 122 || now == 126 || now == 200) {
+			t.Errorf("%d s: due %v", now, w.due(at))
+		} else if w.due(at) {
+			w.add(list[:now], at)
 		}
 	}
-	h, err := history.Look(filepath.Join(k.dir, "web"))
+	h, err := history.OpenReadOnly(filepath.Join(w.dir, "web"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,12 +52,12 @@ func TestHistoryWriter(t *testing.T) {
 	if second["guest_cpu"] != 0.5 || second["protected"] != 0.5 || second["service_answers"] < 0.6 || named(got[1].Most)["execution_lag_seconds"] != 59 {
 		t.Errorf("%v", second)
 	}
-	k.forget(&registry.Snapshot{VMs: []client.VM{{Name: "web"}}})
-	if _, err := os.Stat(filepath.Join(k.dir, "web")); err != nil {
+	w.forget(&registry.Snapshot{VMs: []client.VM{{Name: "web"}}})
+	if _, err := os.Stat(filepath.Join(w.dir, "web")); err != nil {
 		t.Error(err)
 	}
-	k.forget(&registry.Snapshot{})
-	if _, err := os.Stat(filepath.Join(k.dir, "web")); err == nil {
+	w.forget(&registry.Snapshot{})
+	if _, err := os.Stat(filepath.Join(w.dir, "web")); err == nil {
 		t.Error("the history of a VM that is no more is there")
 	}
 }

@@ -24,15 +24,15 @@ func TestReusedName(t *testing.T) {
 		own bool
 	}{{made.Add(-time.Second), false}, {made.Add(time.Second), true}} {
 		lh, _ := recordstest.Host(t, "a")
-		k := historyWriter{dir: filepath.Join(lh.State, historyDir)}
-		files := []string{lh.ConsoleFile("web"), filepath.Join(k.dir, "web")}
+		w := historyWriter{dir: filepath.Join(lh.State, historyDir)}
+		files := []string{lh.ConsoleFile("web"), filepath.Join(w.dir, "web")}
 		for _, path := range files {
 			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600), os.Chtimes(path, c.at, c.at)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		lh.RetireConsole(v)
-		k.forget(s)
+		w.forget(s)
 		for _, path := range files {
 			if _, err := os.Stat(path); (err == nil) != c.own {
 				t.Errorf("%s, own %v: %v", path, c.own, err)

@@ -32,7 +32,7 @@ func (rp *Reporter) VMsHere() []client.VMInfo {
 	return list
 }
 
-// infoHere describes a VM by its copy on this host. Without etcd it is not protected, because a copy could not claim it.
+// infoHere describes a VM from its copy on this host. Without etcd the VM is not protected, because a copy could not claim it.
 func (rp *Reporter) infoHere(p processes.Replica) client.VMInfo {
 	i := client.VMInfo{VM: client.VM{Name: p.VM}, Epoch: p.Status.Epoch, Address: p.Status.GuestAddress, Agent: p.Status.Agent}
 	i.GuestFrozen = p.Status.GuestFrozen
@@ -45,7 +45,7 @@ func (rp *Reporter) infoHere(p processes.Replica) client.VMInfo {
 	if p.Status.Role == observe.RolePrimary {
 		c.State = cluster.Running.String()
 		i.Primary = c
-		if p.Status.State == control.Protected { // by the primary's word
+		if p.Status.State == control.Protected { // only the primary can say that its backups follow
 			orders := s.States[p.VM].Orders()
 			for _, b := range orders {
 				if len(orders) == 1 || observe.FollowerState(p.Status, b.Token) == control.Protected {

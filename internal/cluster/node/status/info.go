@@ -31,12 +31,12 @@ type Reporter struct {
 	Hub     *api.Hub
 	Advise  func() *client.Advice // may be nil
 
-	told map[string]string // last told on the stream, by what it is of
+	published map[string]string // the JSON that was last sent on the event stream, by kind and name
 }
 
 // NewReporter connects a Reporter to the parts that it uses.
 func NewReporter(rc *records.Records, pl *planner.Planner, table *processes.Table, hm *health.Monitor, hub *api.Hub) *Reporter {
-	return &Reporter{records: rc, planner: pl, table: table, health: hm, Hub: hub, told: map[string]string{}}
+	return &Reporter{records: rc, planner: pl, table: table, health: hm, Hub: hub, published: map[string]string{}}
 }
 
 func addBackup(i *client.VMInfo, c *client.CopyInfo) {
@@ -50,6 +50,7 @@ func addBackup(i *client.VMInfo, c *client.CopyInfo) {
 // Info describes this daemon and the health of the cluster.
 func (rp *Reporter) Info(context.Context) (client.Info, error) { return rp.DaemonInfo(), nil }
 
+// DaemonInfo is Info for callers inside the daemon.
 func (rp *Reporter) DaemonInfo() client.Info {
 	var i client.Info
 	if rp.records.Settings() != nil {
@@ -90,7 +91,7 @@ func (rp *Reporter) Nodes(ctx context.Context) ([]client.NodeInfo, error) {
 // nodeInfos describes the nodes in the records.
 func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client.NodeInfo {
 	list := []client.NodeInfo{}
-	y := judge.SurveyOf(s, time.Now())
+	survey := judge.SurveyOf(s, time.Now())
 	for _, h := range s.Nodes {
 		a, up := s.Alive[h.Name]
 		i := client.NodeInfo{Node: h, State: "down", CPUs: a.CPUs, Memory: a.Memory, Versions: a.Versions, Self: h.Name == rp.records.Self()}
@@ -107,8 +108,8 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 				i.Left, i.Primaries, i.Backups = st.Memory, st.Primaries, st.Backups
 			}
 		}
-		i.Etcd, i.Health = rp.records.EtcdRoleOf(h.Name), y.Node(h).State
-		i.Maintenance, _ = y.Maintenance(h, rp.health.Voters())
+		i.Etcd, i.Health = rp.records.EtcdRoleOf(h.Name), survey.Node(h).State
+		i.Maintenance, _ = survey.Maintenance(h, rp.health.Voters())
 		if h.Evacuation != "" {
 			i.Entrances = judge.AddressesThrough(s, h.Name, time.Now())
 		}
@@ -119,7 +120,7 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 }
 
 // info describes a VM. The plan must be made from the same records, or it could call a pair protected that no longer exists.
-func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cluster.Decision, o cluster.Observed) client.VMInfo {
+func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v client.VM, d cluster.Decision, o cluster.Observed) client.VMInfo {
 	i := client.VMInfo{VM: v, Epoch: s.Claims[v.Name].Epoch, Template: s.Template(v)}
 	facts := rp.factsOf(s, v, d)
 	i.BackupsReady, i.BackupsWanted = facts.Plan.Backups, facts.Plan.Wanted
@@ -128,8 +129,7 @@ func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cl
 		i.Filling = &client.Filling{From: f.From, Node: f.Node, Size: f.Size, Done: f.Done, Over: f.Over, Intact: f.Intact}
 	}
 	if r := s.Schedule(v); r != nil {
-		told := observe.ScheduleOf(*r)
-		i.Schedule = &told
+		i.Schedule = new(observe.ScheduleOf(*r))
 	}
 	copies := s.Copies[v.Name]
 	show := func(c cluster.Copy) *client.CopyInfo {
@@ -146,7 +146,8 @@ func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cl
 				addBackup(&i, show(c))
 			}
 			i.Next, i.Failures = show(in.Next), in.Failures
-			if size := (client.Size{CPUs: in.Size.CPUs, Memory: in.Size.Memory}); in.Primary.State == cluster.Running && size != (client.Size{CPUs: v.Spec.CPUs, Memory: v.Spec.Memory}) {
+			size, wanted := client.Size{CPUs: in.Size.CPUs, Memory: in.Size.Memory}, client.Size{CPUs: v.Spec.CPUs, Memory: v.Spec.Memory}
+			if in.Primary.State == cluster.Running && size != wanted {
 				i.Running = &size
 			}
 		}
@@ -154,11 +155,11 @@ func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cl
 	i.DiskCopies = observe.DiskCopies(s, v)
 	i.Verification = observe.VerificationOf(s, v)
 	i.Archive = observe.ArchiveOf(s, v, time.Now())
-	y.Describe(&i, facts)
+	survey.Describe(&i, facts)
 	return i
 }
 
-// factsOf adds the planner's word on a VM to what the records hold.
+// factsOf combines the planner's status of a VM with the facts from the records.
 func (rp *Reporter) factsOf(s *registry.Snapshot, v client.VM, d cluster.Decision) judge.Facts {
 	f := judge.FactsOf(s, v, rp.health.Voters())
 	f.Plan.Word = cluster.NotRunning
@@ -190,7 +191,8 @@ func obstacleOf(s *registry.Snapshot, v client.VM, plan cluster.Status) string {
 			parts = append(parts, "the VM has AVX-512, so its hosts need it too")
 		}
 	}
-	if b := s.States[v.Name].Backup; b != nil && b.Lagged && v.Power && v.FT && plan.Word != cluster.IsProtected {
+	lacksBackup := v.Power && v.FT && plan.Word != cluster.IsProtected
+	if b := s.States[v.Name].Backup; lacksBackup && b != nil && b.Lagged {
 		parts = append(parts, "the backup on "+b.Host+" was dropped: "+b.Over)
 	}
 	for _, h := range s.Nodes {
@@ -216,9 +218,9 @@ func (rp *Reporter) VMs(ctx context.Context) ([]client.VMInfo, error) {
 
 // vmInfos describes the VMs in the records.
 func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.Observed) []client.VMInfo {
-	list, y := []client.VMInfo{}, judge.SurveyOf(s, time.Now())
+	list, survey := []client.VMInfo{}, judge.SurveyOf(s, time.Now())
 	for _, v := range s.VMs {
-		list = append(list, rp.info(s, y, v, d, o))
+		list = append(list, rp.info(s, survey, v, d, o))
 	}
 	return list
 }

@@ -39,7 +39,7 @@ func (rp *Reporter) Mutes(ctx context.Context) ([]client.Mute, error) {
 	return list, nil
 }
 
-// maySee reports whether the caller has to do with a VM, or with the cluster if vm is empty.
+// maySee reports whether the caller's token covers a VM, or the whole cluster if vm is empty.
 func maySee(ctx context.Context, vm string) bool { return api.Who(ctx).HasVM(vm) }
 
 // Mute mutes conditions. A whole VM, and a condition that is absent, can be muted only for a time, as before planned work.
@@ -70,7 +70,7 @@ func (rp *Reporter) Mute(ctx context.Context, id string, q client.MuteRequest) (
 	return m.Mute, nil
 }
 
-// admit gives a mute its VM, or refuses it.
+// admit checks a new mute and sets its VM. The warning says why the mute may have no effect.
 func (rp *Reporter) admit(ctx context.Context, s *registry.Snapshot, m *condition.Mute) (warning string, err error) {
 	d, o, err := rp.planner.Plan(s, time.Now(), nil)
 	if err != nil {
@@ -80,7 +80,8 @@ func (rp *Reporter) admit(ctx context.Context, s *registry.Snapshot, m *conditio
 	vm, known := judge.MuteOwner(s, current, m.Condition)
 	m.VM = vm
 	covered := current.Where(m.Covers)
-	known = known && maySee(ctx, vm) && (len(covered) > 0 || len(m.Condition) <= longestReason)
+	plausibleID := len(covered) > 0 || len(m.Condition) <= longestReason
+	known = known && maySee(ctx, vm) && plausibleID
 	exact := slices.ContainsFunc(covered, func(c client.Condition) bool { return c.ID == m.Condition })
 	switch oldest, machines := s.OldestRelease(); {
 	case oldest < client.Release07, known && m.OfVM() && oldest < client.Release08:
@@ -133,7 +134,7 @@ func (rp *Reporter) Unmute(ctx context.Context, id string) (none struct{}, _ err
 	return none, err
 }
 
-// AcceptUnknown mutes the doubts about a VM that last, and returns them.
+// AcceptUnknown mutes a VM's lasting doubts, and returns them.
 func (rp *Reporter) AcceptUnknown(ctx context.Context, name string) ([]client.Answer, error) {
 	c, s, v, err := rp.records.LoadVM(ctx, name)
 	if err != nil {

@@ -18,22 +18,22 @@ func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	there := map[string]bool{"info/": true}
-	tell := func(kind, name string, v any) {
-		there[kind+"/"+name] = true
+	exists := map[string]bool{"info/": true}
+	publish := func(kind, name string, v any) {
+		exists[kind+"/"+name] = true
 		rp.publishChange(kind, name, v)
 	}
 	for _, i := range rp.nodeInfos(s, d) {
-		tell("node", i.Name, i)
+		publish("node", i.Name, i)
 	}
 	vms := rp.vmInfos(s, d, o)
 	rp.health.View.Store(judge.SurveyOf(s, now).View(vms, rp.health.Voters()))
 	for _, i := range vms {
-		tell("vm", i.Name, i)
+		publish("vm", i.Name, i)
 	}
-	for key := range rp.told {
-		if !there[key] {
-			delete(rp.told, key)
+	for key := range rp.published {
+		if !exists[key] {
+			delete(rp.published, key)
 			kind, name, _ := strings.Cut(key, "/")
 			rp.Hub.Publish("gone", client.Gone{Kind: kind, Name: name})
 		}
@@ -44,10 +44,11 @@ func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) error {
 // publishChange sends an object to the event stream if it has changed.
 func (rp *Reporter) publishChange(kind, name string, v any) {
 	b, err := json.Marshal(v)
-	if key := kind + "/" + name; err == nil && rp.told[key] != string(b) {
-		rp.told[key] = string(b)
+	if key := kind + "/" + name; err == nil && rp.published[key] != string(b) {
+		rp.published[key] = string(b)
 		rp.Hub.Publish(kind, json.RawMessage(b))
 	}
 }
 
+// PublishInfo sends the daemon's Info to the event stream if it has changed.
 func (rp *Reporter) PublishInfo() { rp.publishChange("info", "", rp.DaemonInfo()) }

@@ -17,10 +17,11 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// CheckTestFailover refuses to kill the primary of a VM that is not protected. It waits a moment for one that is about to be.
-// That includes a missing voter: each host asks the voters at its own times, so another may have reported its return already.
+// CheckTestFailover refuses to kill the primary of a VM that is not protected. It waits a moment for a VM that is about to be protected.
+// That includes a missing voter: each host asks the voters at its own times, so another host may have reported its return already.
 func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot, vm string) error {
-	for end := time.Now().Add(local.FindTime); ; {
+	end := time.Now().Add(local.FindTime)
+	for {
 		d, o, err := rp.planner.Plan(s, time.Now(), nil)
 		if err != nil {
 			return err
@@ -41,7 +42,7 @@ func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot,
 	}
 }
 
-// placeNew chooses the host for the first copy of a new VM's replicated disks: the one on which the
+// placeNew chooses the host for the first copy of a new VM's replicated disks: the host on which the
 // VM would start.
 func (rp *Reporter) placeNew(s *registry.Snapshot, v client.VM) (string, error) {
 	i, err := rp.TryVM(s, v)

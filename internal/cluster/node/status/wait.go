@@ -27,7 +27,7 @@ var goals = map[client.Until]func(client.VMInfo) bool{
 	client.UntilGone:      func(client.VMInfo) bool { return false },
 }
 
-// Await returns a VM as soon as it meets a condition. It keeps waiting while etcd does not answer.
+// Await returns a VM as soon as it reaches the goal in the query. It keeps waiting while etcd does not answer.
 func (rp *Reporter) Await(ctx context.Context, name string, query url.Values) (any, error) {
 	until := client.Until(query.Get("for"))
 	if goals[until] == nil {
@@ -41,7 +41,8 @@ func (rp *Reporter) Await(ctx context.Context, name string, query url.Values) (a
 	defer cancel()
 	changed, stop := controller.Listen(&rp.records.Changed)
 	defer stop()
-	for end := time.Now().Add(limit); ; {
+	end := time.Now().Add(limit)
+	for {
 		answer, final, err := rp.check(ctx, name, until)
 		if final || !time.Now().Before(end) {
 			return answer, err
@@ -58,6 +59,7 @@ func (rp *Reporter) Await(ctx context.Context, name string, query url.Values) (a
 // check returns what Await would return now, and whether there is no point in waiting longer.
 func (rp *Reporter) check(ctx context.Context, name string, until client.Until) (answer any, final bool, err error) {
 	v, err := rp.VM(ctx, name)
+	fillingFailed := v.Filling != nil && v.Filling.Over != ""
 	switch {
 	case client.Missing(err) && until == client.UntilGone:
 		return struct{}{}, true, nil
@@ -65,8 +67,7 @@ func (rp *Reporter) check(ctx context.Context, name string, until client.Until) 
 		return nil, client.Missing(err), err
 	case goals[until](v):
 		return v, true, nil
-	case v.Filling != nil && v.Filling.Over != "" && !v.Filling.Intact && until != client.UntilGone,
-		v.Filling != nil && v.Filling.Over != "" && until == client.UntilFilled:
+	case fillingFailed && until == client.UntilFilled, fillingFailed && !v.Filling.Intact && until != client.UntilGone:
 		return nil, true, client.Failure{Code: http.StatusConflict, Reason: client.FillingFailed, Err: fmt.Errorf("%s: %s", v.Name, v.Detail)}
 	}
 	err = fmt.Errorf("%s is not %s yet (%s): tandem events %s shows what has happened", v.Name, until, client.Joined(v.Status, v.Detail), v.Name)
