@@ -16,9 +16,9 @@ type Answer struct {
 	Checked  time.Time     `json:"checked,omitzero"` // for a yes: the time of the oldest evidence that it rests on
 	Evidence []Observation `json:"evidence,omitempty"`
 
-	// These are set only if the verdict is unknown.
+	// Doubt says why the verdict is unknown. The first three reasons end by themselves.
 	Doubt    Doubt `json:"doubt,omitempty"`
-	Accepted bool  `json:"accepted,omitempty"` // by an operator
+	Accepted bool  `json:"accepted,omitempty"` // an operator has accepted the doubt
 
 	// Served is set in the answer about a failover. It says when the guest was last reached while it ran on each backup's host. A host is missing if it never was.
 	Served map[string]time.Time `json:"served,omitempty"`
@@ -79,11 +79,11 @@ const (
 // Observation is the current result of one test on one host.
 type Observation struct {
 	Test   Test      `json:"test"`
-	Check  string    `json:"check,omitempty"` // the check's name
+	Check  string    `json:"check,omitempty"` // the name of a check
 	Host   string    `json:"host"`
-	Card   int       `json:"card,omitempty"`
-	VLAN   uint16    `json:"vlan,omitempty"` // that the guest tags its frames with
-	Result Result    `json:"result"`
-	Detail string    `json:"detail,omitempty"`
-	Passed time.Time `json:"passed,omitzero"` // when the test last passed
+	Card   int       `json:"card,omitempty"`   // the number of the VM's network card
+	VLAN   uint16    `json:"vlan,omitempty"`   // that the guest tags its frames with
+	Result Result    `json:"result"`           // a test that has never been answered is ignored
+	Detail string    `json:"detail,omitempty"` // why it fails, or the other machine that has answered
+	Passed time.Time `json:"passed,omitzero"`  // when the test last passed
 }

@@ -103,7 +103,7 @@ func parse(line string) error {
 // The runbooks' commands would run, too.
 func TestCommandsOfRunbooks(t *testing.T) {
 	for _, m := range condition.Table {
-		for _, command := range m.Runbook().Commands {
+		for _, command := range m.Commands {
 			line, isOurs := strings.CutPrefix(command, "tandem ")
 			if !isOurs {
 				continue

@@ -106,8 +106,8 @@ func explainCommand() *cobra.Command {
 			for _, text := range []string{m.Means, m.Effect(), m.Advice()} {
 				printWrapped(w, "  ", text)
 			}
-			if r := m.Runbook(); r.Guide != "" {
-				fmt.Fprintf(w, "\n    %s\n\n  The manual has more in guide/%s\n", strings.Join(r.Commands, "\n    "), r.Guide)
+			if m.Guide != "" {
+				fmt.Fprintf(w, "\n    %s\n\n  The manual has more in guide/%s\n", strings.Join(m.Commands, "\n    "), m.Guide)
 				fmt.Fprintln(w, "  The dashboard serves it at /manual/, and the package has it in /usr/share/doc/tandem/docs.")
 			}
 			return nil

@@ -25,11 +25,11 @@
       properties:
         "verdict": {"type":"string","enum":["yes","no","unknown"]}
         "detail": {"type":"string"}
-        "checked": {"type":"string","format":"date-time","description":"of a yes: the time of the oldest evidence that it rests on"}
+        "checked": {"type":"string","format":"date-time","description":"for a yes: the time of the oldest evidence that it rests on"}
         "evidence": {"items":{"$ref":"#/components/schemas/Observation"},"type":"array"}
         "doubt": {"type":"string","enum":["starting","pending","guest","unasked","no-address","unrehearsed","port","address","duplicate","path","takeover"],"description":"Doubt says why the verdict is unknown. The first three reasons end by themselves."}
         "accepted": {"type":"boolean","description":"an operator has accepted the doubt"}
-        "served": {"additionalProperties":{"type":"string","format":"date-time"},"type":"object","description":"Served says of a failover when the guest was last reached while it ran on each backup's host. A host is missing if it never was."}
+        "served": {"additionalProperties":{"type":"string","format":"date-time"},"type":"object","description":"Served is set in the answer about a failover. It says when the guest was last reached while it ran on each backup's host. A host is missing if it never was."}
     Archive:
       type: object
       description: "Archive is a place in which a cluster keeps the history of VMs."
@@ -701,7 +701,7 @@
         "vlan": {"type":"integer","description":"that the guest tags its frames with"}
         "result": {"type":"string","enum":["pending","passed","failed","ignored","impossible"],"description":"a test that has never been answered is ignored"}
         "detail": {"type":"string","description":"why it fails, or the other machine that has answered"}
-        "passed": {"type":"string","format":"date-time","description":"when it last passed"}
+        "passed": {"type":"string","format":"date-time","description":"when the test last passed"}
     OnlyCopy:
       type: object
       description: "OnlyCopy is data that the cluster would lose with one host: no other host that is up has it."

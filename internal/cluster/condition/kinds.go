@@ -164,15 +164,6 @@ func generalize(remedy string) string {
 	return placeholder.ReplaceAllStringFunc(remedy, func(p string) string { return strings.ToUpper(strings.Trim(p, "{}")) })
 }
 
-// Runbook is what tandem explain prints below the remedy.
-type Runbook struct {
-	Commands []string
-	Guide    string
-}
-
-// Runbook is empty for a kind that needs no action.
-func (m Meaning) Runbook() Runbook { return Runbook{m.Commands, m.Guide} }
-
 // Accepted reports whether a condition is a lasting doubt that nobody has to resolve, because it is only informational or
 // an operator has muted it. Muting a known fault accepts nothing, and neither does muting the whole VM.
 func Accepted(c client.Condition) bool {
