@@ -103,6 +103,8 @@ func (f callFigures) String() string {
 	return fmt.Sprintf("datagrams paused for %s and Modbus for %s; %d of %d datagrams were lost and %d doubled", spread(f.udp), spread(f.tcp), f.lost, f.sent, f.doubled)
 }
 
+func (f callFigures) longest() time.Duration { return slices.Max(slices.Concat(f.udp, f.tcp)) }
+
 // call lets something happen in the middle of a call, beside 1,000 datagrams a second and the Modbus polls.
 func (s *callSite) call(f *callFigures, happen func()) {
 	var clients sync.WaitGroup
@@ -167,6 +169,7 @@ func TestCall(t *testing.T) {
 			s.Protected("db")
 			s.call(&callFigures{}, func() {}) // the JIT translates the services
 			var cold callFigures              // a new backup's JIT has to do that too
+			var longest time.Duration
 			for _, fault := range callFaults {
 				var f callFigures
 				for range tier.Rounds(5) {
@@ -180,12 +183,14 @@ func TestCall(t *testing.T) {
 					}
 					s.Until("a backup runs", lab.Patience, func() bool { return off == "" || s.VM(off, "db").Protected })
 				}
-				if s.report("%s, %s: %v.", name, fault.name, f); fault.lossless && f.lost+f.doubled > 0 {
+				longest = max(longest, f.longest())
+				t.Logf("%s: %v.", fault.name, f)
+				if fault.lossless && f.lost+f.doubled > 0 {
 					t.Errorf("%s must lose and double nothing", fault.name)
 				}
 			}
-			s.report("%s, the first call after a fault: %v.", name, cold)
-			s.report("%s: false alarms raised the timeout %d times, and the trial set it back.", name, s.raised)
+			t.Logf("The first call after a fault: %v.", cold)
+			s.report("With the %s failover time, the longest pause was %d ms, and false alarms raised the timeout %d times.", name, max(longest, cold.longest()).Milliseconds(), s.raised)
 			t.Log(s.Ask("a", "events", "db"))
 		})
 	}
