@@ -59,16 +59,19 @@ func (v *vm) backupsWanted() int {
 	return max(v.want.Backups, 1)
 }
 
-// several reports whether this file plans for the VM.
-func (v *vm) several() bool {
-	return len(v.live) > 1 || len(v.live) == 1 && (v.want.FT && v.in.Several || v.live[0].Copy != v.in.Backup)
+// hasSeveralBackups reports whether the VM has or can have several backups, so that this file plans for it.
+func (v *vm) hasSeveralBackups() bool {
+	if len(v.live) != 1 {
+		return len(v.live) > 1
+	}
+	return v.want.FT && v.in.Several || v.live[0].Copy != v.in.Backup
 }
 
 func (v *vm) hasBackupOn(host int) bool {
 	return host != none && slices.ContainsFunc(v.live, func(b backup) bool { return b.host == host })
 }
 
-// contested reports a copy other than the primary that is heard, and so may still take over.
+// contested reports whether a copy other than the primary is heard, and so may still take over.
 func (p *planner) contested(v *vm) bool {
 	return slices.ContainsFunc(v.in.Copies()[1:], p.heard) || slices.ContainsFunc(v.in.Claimants, p.reachable)
 }
@@ -93,9 +96,9 @@ func (p *planner) decideSeveral(v *vm) (level, bool) {
 	case len(v.live) < v.backupsWanted():
 		return v.need(reinforcing, AddBackup, BackupMissing)
 	case len(v.live) == v.backupsWanted() && slices.ContainsFunc(v.live, func(b backup) bool { return !p.isUp(b.host) }):
-		return 0, false // the primary hears it, but for a move the cluster must hear it too
+		return 0, false // the primary hears that backup, but a move also needs its host to be up
 	}
-	_, cause := p.leaver(v)
+	_, cause := p.hostToLeave(v)
 	switch {
 	case len(v.live) > v.backupsWanted(), cause == Asked, cause == HostEvacuated, cause == LabelMissing, cause == HostUnfit:
 		return v.need(evacuating, AddBackup, cause)
@@ -121,9 +124,9 @@ func (v *vm) hostsWithout(except int) []int {
 	return slices.DeleteFunc(list, func(i int) bool { return i == except || i == none })
 }
 
-// leaver returns the host that a copy should leave, and why. The cause is 0 if all copies can stay.
-func (p *planner) leaver(v *vm) (int, Cause) {
-	worst := p.worst(v)
+// hostToLeave returns the host that a copy should leave, and why. The cause is 0 if all copies can stay.
+func (p *planner) hostToLeave(v *vm) (int, Cause) {
+	worst := p.worstBackup(v)
 	asked := v.target != none && v.target != v.primary
 	switch {
 	case asked && v.want.Move == PrimaryRole:
@@ -144,8 +147,8 @@ func (p *planner) leaver(v *vm) (int, Cause) {
 	return none, 0
 }
 
-// worst returns the backup that has the best reason to leave, and the oldest of equal ones.
-func (p *planner) worst(v *vm) backup {
+// worstBackup returns the backup that has the strongest reason to leave. Among equals, it returns the oldest.
+func (p *planner) worstBackup(v *vm) backup {
 	reasons := func(b backup) (n int) {
 		known := b.host != none
 		for _, applies := range []bool{ // the weightiest first
@@ -156,7 +159,8 @@ func (p *planner) worst(v *vm) backup {
 			known && p.sites[b.host].memory < 0,
 			p.sharesDomain(v, b),
 		} {
-			if n *= 2; applies {
+			n *= 2
+			if applies {
 				n++
 			}
 		}
@@ -165,8 +169,8 @@ func (p *planner) worst(v *vm) backup {
 	return slices.MaxFunc(v.live, func(a, b backup) int { return reasons(a) - reasons(b) })
 }
 
-// heir returns the backup that should take over from a primary that leaves, or none.
-func (p *planner) heir(v *vm, cause Cause) int {
+// successor returns the backup that should take over from a primary that leaves, or none.
+func (p *planner) successor(v *vm, cause Cause) int {
 	found := none
 	for _, b := range v.live {
 		switch {
@@ -188,42 +192,44 @@ func (p *planner) heir(v *vm, cause Cause) int {
 // actSeveral removes a copy if the VM has one to spare, and otherwise adds one. If none can be added,
 // a copy leaves only if an operator insists, or to separate the primaries of an anti-affinity group.
 func (p *planner) actSeveral(v *vm) {
-	from, cause := p.leaver(v)
-	heir := none
+	from, cause := p.hostToLeave(v)
+	successor := none
 	if from == v.primary {
-		heir = p.heir(v, cause)
+		successor = p.successor(v, cause)
 	}
 	if len(v.live) > v.backupsWanted() {
-		p.remove(v, heir, cause)
+		p.remove(v, successor, cause)
 		return
 	}
-	if p.add(v, from, heir, cause) || cause == 0 {
+	if p.add(v, from, successor, cause) || cause == 0 {
 		return
 	}
 	impossible := v.status.Hold == NoHost || v.status.Hold == OlderRelease
 	forced := cause == HostEvacuated && p.sites[from].Evacuation == Force && (impossible || v.status.Hold == BackingOff)
-	if forced && (heir != none || from != v.primary) || impossible && heir != none && (cause == Asked || cause == GroupShared) {
-		p.remove(v, heir, cause)
+	canLeave := successor != none || from != v.primary
+	handsOverAnyway := impossible && successor != none && (cause == Asked || cause == GroupShared)
+	if forced && canLeave || handsOverAnyway {
+		p.remove(v, successor, cause)
 	}
 }
 
-// remove hands the VM over to the heir. If there is none, it stops the worst backup.
-func (p *planner) remove(v *vm, heir int, cause Cause) {
+// remove hands the VM over to the successor. If there is none, it stops the worst backup.
+func (p *planner) remove(v *vm, successor int, cause Cause) {
 	v.status.Until = 0
-	if heir == none {
-		v.subject, v.cause = p.worst(v), max(cause, Asked)
+	if successor == none {
+		v.subject, v.cause = p.worstBackup(v), max(cause, Asked)
 		p.emit(v, StopBackup, none)
 		return
 	}
-	v.subject, v.cause = backup{Copy{p.sites[heir].Name, Protected}, heir}, cause
-	p.emit(v, SwapRoles, heir)
+	v.subject, v.cause = backup{Copy{p.sites[successor].Name, Protected}, successor}, cause
+	p.emit(v, SwapRoles, successor)
 	for _, g := range v.groups {
-		g.primaries.add(heir)
+		g.primaries.add(successor)
 	}
 }
 
 // add plans one more backup: a missing one, or the replacement of the copy on the host from.
-func (p *planner) add(v *vm, from, heir int, cause Cause) bool {
+func (p *planner) add(v *vm, from, successor int, cause Cause) bool {
 	switch until := p.backoff(v.in); {
 	case !v.in.Several:
 		v.status.Hold = OlderRelease
@@ -244,7 +250,7 @@ func (p *planner) add(v *vm, from, heir int, cause Cause) bool {
 		}
 	case len(v.live) < v.backupsWanted():
 		a.stay = v.hostsWithout(none)
-	case cause == DomainShared, cause == HostOverfull, cause == GroupShared && heir == none:
+	case cause == DomainShared, cause == HostOverfull, cause == GroupShared && successor == none:
 		a.repair = cause
 	}
 	if !p.try(v, AddBackup, a) {

@@ -46,7 +46,7 @@ func (p *planner) decide(v *vm) (level, bool) {
 		return v.need(ending, SwapRoles, HostUnfit)
 	case in.Next.present() && v.held[2]:
 		return p.hold(v, InProgress, "")
-	case v.several():
+	case v.hasSeveralBackups():
 		return p.decideSeveral(v)
 	case in.Backup.present() && in.Backup.State != Lost && in.Backup.State != Dead:
 		return p.pair(v)

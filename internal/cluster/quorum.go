@@ -4,7 +4,14 @@ package cluster
 
 import "slices"
 
-// Decisions about the members of the embedded etcd that etcd cannot make itself.
+// This file makes the decisions about the members of the embedded etcd that etcd cannot make itself. Raft keeps claims unique as
+// long as there is only one quorum, and no member forgets its log. Each decision protects one of those assumptions:
+//
+//   - A server becomes the only voter only if every silent member is confirmed to be off (MayContinue).
+//   - A member that has lost its log gets a new identity (Returning).
+//   - A host that returns does not rely on its quorum while a server that may have continued alone is silent (Dependents).
+//
+// They assume that an operator's confirmation is true.
 
 // Member is a member of etcd, as a host without a quorum sees it.
 type Member struct {
@@ -72,21 +79,21 @@ func (r Returning) Replace() bool {
 	return !r.Awaited
 }
 
-// DoubtAfter is how long a host's vote must have been indispensable before it doubts the other voters.
-// In a power cut, the machines fail closer together than that.
-const DoubtAfter Tick = 3
+// DependentAfter is how long a host's vote must have been indispensable before the other voters count as its dependents. In a
+// power cut, all machines fail within a shorter time than that.
+const DependentAfter Tick = 3
 
-// Doubts are the voters that one host would leave without a quorum. If that host is lost, an operator may
-// tell one of them to continue alone. So when it returns and finds such a voter silent, the quorum that it
-// forms with other returning machines proves nothing: the voter may be running its VMs under a quorum of its own.
-type Doubts struct {
+// Dependents are the voters that would be left without a quorum if one host were lost. An operator may then tell one of them to
+// continue alone. So if the host returns and finds a dependent silent, a quorum with other returning machines proves nothing: the
+// dependent may be running the VMs under a quorum of its own.
+type Dependents struct {
 	Hosts []string // sorted
 	since Tick     // since when the vote has been indispensable; 0 if it is not
 }
 
-// Note takes in one look at the members, by the host self. It reports whether Hosts has changed.
-// A doubt ends only when its host is heard in a quorum that could do without self.
-func (d *Doubts) Note(self string, members []Member, now Tick) (changed bool) {
+// Note updates the dependents of the host self from one poll of the members, and reports whether Hosts has changed. A voter stops
+// being a dependent only when it is heard in a quorum that could do without self.
+func (d *Dependents) Note(self string, members []Member, now Tick) (changed bool) {
 	voters, others := 0, []string{}
 	for _, m := range members {
 		if m.Votes {
@@ -102,7 +109,7 @@ func (d *Doubts) Note(self string, members []Member, now Tick) (changed bool) {
 		d.since, hosts = 0, slices.DeleteFunc(hosts, func(h string) bool { return slices.Contains(others, h) })
 	case d.since == 0 || d.since > now:
 		d.since = now
-	case now-d.since >= DoubtAfter:
+	case now-d.since >= DependentAfter:
 		hosts = slices.Compact(slices.Sorted(slices.Values(append(hosts, others...))))
 	}
 	changed = !slices.Equal(hosts, d.Hosts)

@@ -21,13 +21,13 @@ type etcdGroup struct {
 
 // quorumMachine is a server or the witness.
 type quorumMachine struct {
-	name     string
-	on, cut  bool // a machine that is cut reaches only others that are
-	group    *etcdGroup
-	identity int
-	hasLog   bool
-	doubts   Doubts
-	serves   bool // the VM's clients
+	name       string
+	on, cut    bool // a machine that is cut reaches only others that are
+	group      *etcdGroup
+	identity   int
+	hasLog     bool
+	dependents Dependents
+	serves     bool // the VM's clients
 }
 
 type quorumWorld struct {
@@ -90,7 +90,7 @@ func (w *quorumWorld) rejoin(m *quorumMachine) error {
 func (w *quorumWorld) step(m *quorumMachine) {
 	with, g := w.quorum(m, ""), m.group
 	heard := func(o *quorumMachine) bool { return slices.Contains(with, o.name) }
-	m.doubts.Note(m.name, w.members(m, heard, func(*quorumMachine) bool { return false }), w.now)
+	m.dependents.Note(m.name, w.members(m, heard, func(*quorumMachine) bool { return false }), w.now)
 	if with == nil || m.name == "w" {
 		return
 	}
@@ -99,7 +99,7 @@ func (w *quorumWorld) step(m *quorumMachine) {
 	switch {
 	case g.owner != m.name && slices.Contains(with, g.owner), !slices.Contains(g.current, m.name):
 		return
-	case !m.serves && slices.ContainsFunc(m.doubts.Hosts, func(h string) bool { return h != "w" && !slices.Contains(with, h) }):
+	case !m.serves && slices.ContainsFunc(m.dependents.Hosts, func(h string) bool { return h != "w" && !slices.Contains(with, h) }):
 		w.tell("waits for a host that may be alone", m)
 		return
 	}
@@ -122,7 +122,7 @@ func (w *quorumWorld) confirm(m *quorumMachine, r *rand.Rand) error {
 		}
 	}
 	m.group = &etcdGroup{members: map[string]int{m.name: m.identity}, owner: m.group.owner, current: m.group.current}
-	m.doubts = Doubts{}
+	m.dependents = Dependents{}
 	return nil
 }
 
@@ -177,7 +177,7 @@ func TestRandomQuorums(t *testing.T) {
 		err := w.run(1)
 		for i := 0; i < 25 && err == nil; i++ {
 			if err = w.disturb(r); err == nil {
-				err = w.run(DoubtAfter + 2)
+				err = w.run(DependentAfter + 2)
 			}
 		}
 		for _, m := range w.machines {

@@ -53,9 +53,9 @@ func TestReplaceMember(t *testing.T) {
 	}
 }
 
-// A host doubts the server that it would leave without a quorum, until all three are together again.
-// A power cut, in which the machines fail within seconds, leaves no doubt.
-func TestDoubts(t *testing.T) {
+// A server that a host would leave without a quorum is its dependent, until all three are together again.
+// A power cut, in which the machines fail within seconds, leaves no dependents.
+func TestDependents(t *testing.T) {
 	for _, c := range []struct{ heard, want string }{ // by b, once a second
 		{"aw aw aw aw aw aw", ""},
 		{"aw a a - - - -", ""},
@@ -65,7 +65,7 @@ func TestDoubts(t *testing.T) {
 		{"aw a a a a aw", ""},
 		{"a a aw a a aw", ""},
 	} {
-		var d Doubts
+		var d Dependents
 		for i, heard := range strings.Fields(c.heard) {
 			var members []Member
 			for _, name := range []string{"a", "b", "w"} {
@@ -74,7 +74,7 @@ func TestDoubts(t *testing.T) {
 			d.Note("b", members, Tick(100+i))
 		}
 		if got := strings.Join(d.Hosts, " "); got != c.want {
-			t.Errorf("after %q: doubts about %q, want %q", c.heard, got, c.want)
+			t.Errorf("after %q: dependents are %q, want %q", c.heard, got, c.want)
 		}
 	}
 }

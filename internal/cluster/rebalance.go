@@ -26,7 +26,8 @@ func Rebalance(vms []Placed) (shifts []Shift) {
 	for _, v := range vms {
 		load[v.Primary] += v.CPUs
 	}
-	for vms = slices.Clone(vms); ; {
+	vms = slices.Clone(vms)
+	for {
 		var best Shift
 		at, most := 0, 0
 		for i, v := range vms {

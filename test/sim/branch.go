@@ -8,8 +8,8 @@ import (
 	"tandem/internal/core/world"
 )
 
-// branch returns the end of a listener that a dialer's connections belong to. As in package host/link,
-// one that is apart from the first backup gets an end of its own.
+// branch returns the end of a listener that a dialer's connections belong to. As in package host/link, each dialer other than the
+// first backup gets an end of its own.
 func (e *End) branch(dialer *End) *End {
 	if !dialer.Self.Apart() {
 		return e

@@ -70,17 +70,19 @@ func (t *tap) deliver(frame []byte) {
 func (t *tap) Send(f event.Frame) {
 	t.p.touch()
 	t.b.w.After(t.b.Learning, func() { t.b.learned[vswitch.VLAN(f.Data)] = t })
-	if t.b.Receive(f.Data); f.Data[0]&1 != 0 {
+	t.b.Receive(f.Data)
+	if f.Data[0]&1 != 0 {
 		t.b.flood(f.Data, t)
 	}
 }
 
 func (t *tap) Recv() (f event.Frame, ok bool) {
 	t.p.touch()
-	if ok = len(t.in) > 0; ok {
-		f, t.in = t.in[0], t.in[1:]
+	if len(t.in) == 0 {
+		return f, false
 	}
-	return f, ok
+	f, t.in = t.in[0], t.in[1:]
+	return f, true
 }
 
 func (*tap) Flush()        {}

@@ -24,7 +24,7 @@ func (v *VM) ManagedDisk() *Storage {
 
 func (s *Site) managed() bool { return s.Own != nil && s.Own.Changes != nil }
 
-// reload leaves of the changes what a new process would find in the write-intent bitmap.
+// reload reduces the recorded changes to what a new process would find in the write-intent bitmap.
 func (s *Storage) reload() {
 	if s.Changes != nil {
 		s.Changes = changes.Load(s.Changes.Pairings(), s.Changes.Regions(uint64(len(s.Bytes))))
@@ -47,7 +47,7 @@ func (s *Storage) damaged(q event.DiskRequest) bool {
 		checksum.Piece{Sums: s.sums(q.Offset, q.Length), Data: s.Bytes[q.Offset:][:q.Length]}.FirstDamaged() >= 0
 }
 
-// Rot changes a byte behind everybody's back.
+// Rot corrupts a byte silently, as a failing drive does.
 func (s *Storage) Rot(offset uint64) {
 	s.Bytes[offset] ^= 0x55
 	s.stable[offset] = s.Bytes[offset]

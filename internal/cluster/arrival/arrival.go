@@ -2,8 +2,8 @@
 
 // Package arrival decides where a routed address arrives, and when a server calls the agent that moves it. It reads no clock.
 //
-// A provider is slow, fails, and may apply the call of an old primary after that of the new one. So its answers prove
-// nothing, and only packets count:
+// A provider is slow, fails, and may apply the call of an old primary after the call of the new one. So its answers prove
+// nothing, and only packets count. A packet that comes directly from the network is called a proof:
 //
 //	packets come directly     the address is here        no call
 //	packets are forwarded     it is at another server    call, with a back-off
@@ -24,14 +24,14 @@ import (
 const Never = time.Duration(1 << 62)
 
 const (
-	proofTime    = 5 * time.Second  // that a packet counts for
-	overlapTime  = 2 * time.Second  // without a forwarded packet, before direct packets prove anything
-	quietTime    = 10 * time.Second // after the end of a proof, before the status doubts it
-	networkTime  = 30 * time.Second // that a network without an agent may take to follow
-	providerTime = 2 * time.Minute  // that a provider may take
-	lateTime     = 10 * time.Minute // after the address was last known to be elsewhere, during which a late call is expected
-	doubtTime    = 3 * time.Second  // that a call continues while the primary is in doubt
-	calmTime     = 5 * time.Minute  // with a proof, which ends the back-off
+	proofTime       = 5 * time.Second  // how long a packet counts as evidence
+	overlapTime     = 2 * time.Second  // how long no packet must have been forwarded, before direct packets prove anything
+	quietTime       = 10 * time.Second // after the end of a proof, before the status calls the arrival unproven
+	networkTime     = 30 * time.Second // how long a network without an agent may take to follow the primary
+	providerTime    = 2 * time.Minute  // how long a provider may take to move an address
+	lateTime        = 10 * time.Minute // after the address was last known to be elsewhere, during which a late call is expected
+	unconfirmedTime = 3 * time.Second  // how long a call continues while the primary is Unconfirmed
+	stableTime      = 5 * time.Minute  // how long the address must be proven to be here, before the back-off is reset
 
 	firstWait   = 5 * time.Second  // after a call; it doubles with each further one
 	longestWait = 90 * time.Second // after a failure, or while packets are forwarded
@@ -43,8 +43,8 @@ type Role uint8
 
 // The roles.
 const (
-	NotPrimary Role = iota
-	InDoubt         // it was the primary, and is silent or waits for a claim
+	NotPrimary  Role = iota
+	Unconfirmed      // it may be the primary, but it is silent or waits for a claim
 	Primary
 )
 
@@ -78,30 +78,31 @@ type State struct {
 	Token   string `json:"token,omitempty"` // of the primary; empty while this server has none
 	Agent   string `json:"agent,omitempty"`
 	Calling bool   `json:"calling,omitempty"`
-	Failed  bool   `json:"failed,omitempty"`  // the last call has, and the address has not arrived since
+	Failed  bool   `json:"failed,omitempty"`  // the last call has failed, and the address has not arrived since
 	Awaited bool   `json:"awaited,omitempty"` // there was a call since the last proof
-	Calls   int    `json:"calls,omitempty"`   // that have ended since the back-off began
+	Calls   int    `json:"calls,omitempty"`   // how many calls have ended since the back-off began
 
 	Returned time.Duration `json:"returned_ns,omitempty"` // when the last call ended
 	Away     time.Duration `json:"away_ns,omitempty"`     // when the primary came, or the address was last elsewhere
 
 	// These change all the time, so they are not stored.
-	proven   time.Duration // when the address was last here, or else when the primary came
-	unproven time.Duration // when it was last not proven to be here
-	certain  time.Duration // when the primary was last not in doubt
-	resumed  bool          // the three are valid
+	proven    time.Duration // when the address was last here, or else when the primary came
+	unproven  time.Duration // when it was last not proven to be here
+	confirmed time.Duration // when the role was last Primary
+	resumed   bool          // the three times above are valid
 }
 
 // Step takes what the server sees now. It is called at least once a second.
 func (st *State) Step(now time.Duration, s Sight) Action {
+	lapsed := s.Role == Unconfirmed && now-st.confirmed >= unconfirmedTime
 	replaced := s.Token != st.Token || s.Agent != st.Agent
 	switch {
-	case st.Calling && (s.Role == NotPrimary || replaced || s.Role == InDoubt && now-st.certain >= doubtTime):
+	case st.Calling && (s.Role == NotPrimary || replaced || lapsed):
 		return End
 	case s.Role == NotPrimary:
 		*st = State{}
 		return Wait
-	case s.Role == InDoubt:
+	case s.Role == Unconfirmed:
 		return Wait
 	case replaced:
 		*st = State{Token: s.Token, Agent: s.Agent, Away: now}
@@ -123,13 +124,16 @@ func (st *State) note(now time.Duration, s Sight) {
 	if !st.resumed {
 		st.proven, st.unproven, st.resumed = now, now, true
 	}
-	st.certain = now
+	st.confirmed = now
 	if s.isElsewhere() {
 		st.Away = now.Truncate(time.Minute) + time.Minute // so that the stored state seldom changes
 	}
 	if !s.isHere() {
 		st.unproven = now
-	} else if st.proven = now; now-st.unproven >= calmTime {
+		return
+	}
+	st.proven = now
+	if now-st.unproven >= stableTime {
 		st.Calls = 0
 	}
 }
@@ -146,14 +150,14 @@ func (st *State) isDue(now time.Duration, s Sight) bool {
 	return st.Calls == 0 || now-st.Returned >= min(firstWait<<min(st.Calls-1, 16), longest)
 }
 
-// Ended takes the end of a call.
+// Ended notes the end of a call.
 func (st *State) Ended(now time.Duration, failed bool) {
 	st.Calling, st.Failed, st.Returned = false, failed, now
 	st.Calls++
 }
 
-// Stays reports whether a primary's address needs no other server any more. If it was here before the primary, the call of an
-// earlier primary may yet take it away.
+// Stays reports whether a primary's address can be expected to stay at this server, so that no other server is needed to forward
+// its packets. If the address was here before the primary, a late call of an earlier primary may still take it away.
 func (st *State) Stays(now time.Duration, s Sight) bool {
 	return s.IsSettled() && (s.Agent == "" || s.Forwarded != Never || now-st.Away >= providerTime)
 }

@@ -72,18 +72,18 @@ func TestSilence(t *testing.T) {
 func TestOnlyThePrimaryCalls(t *testing.T) {
 	for name, change := range map[string]func(*Sight){
 		"it is a backup":    func(s *Sight) { s.Role = NotPrimary },
-		"it is in doubt":    func(s *Sight) { s.Role = InDoubt },
+		"it is unconfirmed": func(s *Sight) { s.Role = Unconfirmed },
 		"the agent is gone": func(s *Sight) { s.Agent = "" },
 	} {
 		var st State
 		s := elsewhere
 		first := st.Step(0, s)
 		change(&s)
-		if next := st.Step(doubtTime, s); first != Call || next != End {
+		if next := st.Step(unconfirmedTime, s); first != Call || next != End {
 			t.Errorf("%s: the actions are %v and %v", name, first, next)
 		}
-		st.Ended(doubtTime, false)
-		if got := (&server{State: st, now: doubtTime}).see(s, time.Hour); len(got) > 0 {
+		st.Ended(unconfirmedTime, false)
+		if got := (&server{State: st, now: unconfirmedTime}).see(s, time.Hour); len(got) > 0 {
 			t.Errorf("%s: calls at %v", name, got)
 		}
 	}

@@ -29,14 +29,15 @@ type controllers struct {
 	judged controller.Signal // there is a new status
 
 	collected atomic.Bool                 // there is evidence to report
-	reported  atomic.Pointer[etcd.Client] // through which the replicas were reported; before that the records may be of the last boot
+	reported  atomic.Pointer[etcd.Client] // the client through which the replicas were reported; until then the records may describe the last boot
 	replicas  replicaState
 }
 
 // hangTime is how long the pass of a vital controller may take, before the host lets its lease end.
 const hangTime = 30 * time.Second
 
-// newControllers returns the table. Beside it, only listeners and samplers have goroutines for the daemon's whole life.
+// newControllers returns the table of controllers. Apart from them, only listeners and samplers have goroutines that last as long
+// as the daemon.
 func (n *Node) newControllers() *controllers {
 	const tick, second, rarely = local.Tick, time.Second, 10 * time.Second
 	cs := &controllers{Node: n}
@@ -47,7 +48,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "times", Wakes: on(changed), Every: second, Pass: cs.connected(presence.NewFollower(n.local, n.records, n.peers).Keep)},
 		{Name: "voters", Wakes: on(&n.member.Connected), Every: second, Pass: observing(n.member.CheckVoters)},
 		{Name: "roll call", Wakes: on(&n.member.Connected), Every: second, Pass: n.member.CallRoll},
-		{Name: "keyring", Wakes: on(changed), Every: second, Pass: n.member.Remember},
+		{Name: "keyring", Wakes: on(changed), Every: second, Pass: n.member.SaveRecords},
 		{Name: "guard", Every: second, Pass: cs.connected(n.member.SaveProgress)},
 		{Name: "certificates", Wakes: on(changed), Every: 2 * second, Pass: n.member.KeepCertificates},
 		{Name: "links", Every: tick, Pass: observing(n.health.NewLinkChecks())},
@@ -116,11 +117,12 @@ type (
 	viewPass = func(context.Context, *etcd.Client, *registry.Snapshot, time.Time) error
 )
 
-// observing is a pass that can't fail, because what goes wrong in it is its finding.
+// observing adapts a pass that can't fail, because it reports whatever goes wrong as a finding.
 func observing(p func(context.Context)) pass {
 	return func(ctx context.Context) error { p(ctx); return nil }
 }
 
+// ending is observing for a pass whose end function must be called when the daemon stops.
 func (cs *controllers) ending(p func(context.Context), end func()) pass {
 	cs.ends = append(cs.ends, end)
 	return observing(p)
@@ -151,7 +153,8 @@ func (cs *controllers) connected(p func(context.Context, *etcd.Client) error) pa
 	}
 }
 
-// viewing skips a pass while the view is stale, so that nothing is done or said on old records.
+// viewing gives a pass the view of the records. It skips the pass while the view is stale, so that nothing is done or reported on
+// old records.
 func (cs *controllers) viewing(p viewPass) pass {
 	return cs.connected(func(ctx context.Context, c *etcd.Client) error {
 		if cs.records.Trouble() != nil || !cs.isWitness() && cs.reported.Load() != c {
@@ -165,6 +168,7 @@ func (cs *controllers) viewing(p viewPass) pass {
 	})
 }
 
+// reading adapts a pass that only reads the view.
 func reading(p func(context.Context, *registry.Snapshot)) viewPass {
 	return func(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, _ time.Time) error {
 		p(ctx, s)
@@ -172,6 +176,7 @@ func reading(p func(context.Context, *registry.Snapshot)) viewPass {
 	}
 }
 
+// trying adapts a pass that needs current records, but reads them itself.
 func (cs *controllers) trying(work pass) pass {
 	return cs.viewing(func(ctx context.Context, _ *etcd.Client, _ *registry.Snapshot, _ time.Time) error { return work(ctx) })
 }

@@ -42,13 +42,13 @@ func (n *Node) backUp(ctx context.Context, query url.Values) (client.Backup, err
 	return b, err
 }
 
-// restore keeps a recovered VM in the dump of the records too, also if it could not be started.
+// restore creates a VM from a cluster backup, and saves the dump of the records at once, even if the VM could not be started.
 func (n *Node) restore(ctx context.Context, q client.RestoreRequest) (any, error) {
 	defer n.member.DumpNow()
 	return n.creator.Restore(ctx, q)
 }
 
-// changeVM lets one of two servers stop and start its own VMs while the other is lost.
+// changeVM changes a VM. Without a quorum, it lets one of two servers stop and start its own VMs.
 func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (client.VM, error) {
 	if q.Power != nil && (n.records.Client() == nil || records.Silent(n.records.Trouble())) {
 		if err := n.member.TakeOverRecords(ctx, name); err != nil {
@@ -58,7 +58,8 @@ func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (cl
 	return n.editor.Change(ctx, name, q)
 }
 
-// viaServer has a server answer for a witness, which lacks the key to the archives' secrets. The peers have the same route.
+// viaServer lets a server answer for a witness, which lacks the key to the archives' secrets. The route must also exist between
+// peers.
 func (n *Node) viaServer(do api.Handler) api.Handler {
 	return func(r *http.Request) (any, error) {
 		s := n.records.Newest()

@@ -11,8 +11,8 @@ import (
 	"tandem/internal/cluster/node/local"
 )
 
-// A host leaves its cluster by setting aside the files that make it a member. Its disks and snapshots
-// stay. The daemon's parts assume that a membership lasts, so the files move between two runs of it.
+// A host leaves its cluster by setting aside the files that make it a member. Its disks and snapshots stay. The daemon's parts
+// assume that a membership lasts, so the files are moved between two runs of the daemon.
 
 // Serve runs a daemon until ctx ends, and runs it again whenever the host leaves its cluster.
 func Serve(ctx context.Context, opt local.Options) error {

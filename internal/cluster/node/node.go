@@ -200,7 +200,7 @@ func New(opt local.Options) (*Node, error) {
 	n.fences = fencing.NewDevices(lh, rc, ps, n.tasks)
 	n.ties = ties.NewController(ties.Parts{Local: lh, Records: rc, Peers: ps, Table: n.table, Health: n.health, Devices: n.fences, ContinueWithout: n.member.ContinueWithout,
 		SurvivingClaims: n.member.SurvivingClaims})
-	n.rescuer.IsBehind = n.ties.IsBehind
+	n.rescuer.IsLeftBehind = n.ties.IsLeftBehind
 	n.table.PrepareHandover, n.table.IsFencing = n.ties.PrepareHandover, n.ties.IsFencing
 	n.addresses = addresses.NewController(lh, rc, n.table)
 	n.agents = &addresses.Agents{Records: rc, Peers: ps, Controller: n.addresses}

@@ -16,8 +16,9 @@ import (
 // confirmView decides whether this machine can use etcd.
 func (cs *controllers) confirmView(ctx context.Context, c *etcd.Client) error {
 	s, err := c.View(ctx)
-	_, unheard := cs.announcer.State(c)
-	switch err = cmp.Or(err, unheard, cs.replicas.failure()); {
+	_, announceErr := cs.announcer.State(c)
+	err = cmp.Or(err, announceErr, cs.replicas.failure())
+	switch {
 	case cs.records.Client() != c || ctx.Err() != nil:
 	case err != nil:
 		cs.records.SetTrouble(err)
@@ -28,7 +29,8 @@ func (cs *controllers) confirmView(ctx context.Context, c *etcd.Client) error {
 	return nil
 }
 
-// renew keeps this server up in the others' eyes. They trust its report for that long, so it stops if that is no longer made.
+// renew renews this server's lease. The other machines trust the server's report while the lease lasts, so it is not renewed
+// while a vital controller hangs.
 func (cs *controllers) renew(ctx context.Context, c *etcd.Client) error {
 	if name := cs.hanging(); name != "" {
 		cs.local.Log.Warn("a controller hangs, so the other machines will take this host for down: check its drives", "controller", name)
@@ -60,7 +62,8 @@ func (cs *controllers) collect(ctx context.Context) {
 		return
 	}
 	changed := cs.evidence.Collect(ctx, now)
-	if cs.collected.Store(true); changed || cs.health.Pressing(now) || cs.reported.Load() == nil {
+	cs.collected.Store(true)
+	if changed || cs.health.Pressing(now) || cs.reported.Load() == nil {
 		cs.found.Raise()
 	}
 }

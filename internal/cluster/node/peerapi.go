@@ -69,6 +69,6 @@ func (n *Node) nextAlive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	has, _ := strconv.ParseInt(r.URL.Query().Get("has"), 10, 64) // without a number, it has none
+	has, _ := strconv.ParseInt(r.URL.Query().Get("has"), 10, 64) // the serial number of the caller's record; 0 if it has none
 	return n.announcer.Next(r.Context(), machine.Name, has), nil
 }

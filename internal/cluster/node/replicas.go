@@ -16,52 +16,54 @@ import (
 
 // replicaState is what the controller of the replicas remembers.
 type replicaState struct {
-	known   atomic.Bool           // they were polled
+	known   atomic.Bool           // the replicas have been polled at least once
 	planErr atomic.Pointer[error] // of the last plan
 
 	polled, planned time.Time
-	stirred         time.Time // when something last changed
-	owed            bool      // a plan is due, and could not be made
+	changedAt       time.Time // when something last changed
+	planDue         bool      // a plan is due, and could not be made
 }
 
 func (r *replicaState) failure() error { return *cmp.Or(r.planErr.Load(), new(error)) }
 
-// restlessTime is how long after a change the replicas and their disks are looked at in every pass, because more tends to follow.
-const restlessTime = 3 * time.Second
+// activeTime is how long after a change the replicas and their disks are polled in every pass, because more changes tend to
+// follow.
+const activeTime = 3 * time.Second
 
-// keepReplicas looks at this host's replicas and their disks, and then starts, moves and ends them. These steps are one
-// controller because they depend on their order: no record that is acted on may be older than the look at the host.
+// keepReplicas polls this host's replicas and their disks, and then starts, moves and ends replicas. These steps are one
+// controller because their order matters: the records that a plan uses must be read after the poll.
 func (cs *controllers) keepReplicas(ctx context.Context) error {
 	r, now := &cs.replicas, time.Now()
-	entered := func(period time.Duration, since time.Time) bool {
+	newPeriod := func(period time.Duration, since time.Time) bool {
 		return !now.Truncate(period).Equal(since.Truncate(period))
 	}
 	changed := cs.local.Kicked() || cs.health.Pressing(now)
-	restless := changed || now.Sub(r.stirred) < restlessTime || cs.table.Restless()
-	if !restless && !entered(time.Second, r.polled) {
+	active := changed || now.Sub(r.changedAt) < activeTime || cs.table.Restless()
+	if !active && !newPeriod(time.Second, r.polled) {
 		return nil
 	}
 	changed, r.polled = cs.table.Poll() || changed, now
 	r.known.Store(true)
 	cs.polled.Raise()
 
-	r.owed = r.owed || changed || entered(local.LoadEvery, r.planned)
+	r.planDue = r.planDue || changed || newPeriod(local.LoadEvery, r.planned)
 	c := cs.member.Client()
-	if c == nil || !r.owed && !restless {
+	if c == nil || !r.planDue && !active {
 		return nil
 	}
-	if changed = cs.storage.ScanStorage(now) || changed; changed {
-		r.stirred, r.owed = now, true
+	changed = cs.storage.ScanStorage(now) || changed
+	if changed {
+		r.changedAt, r.planDue = now, true
 	}
 	cs.executor.FinishDiskMoves(ctx)
-	if announced, err := cs.announcer.State(c); !r.owed || !announced || err != nil {
+	if announced, err := cs.announcer.State(c); !r.planDue || !announced || err != nil {
 		return nil
 	}
 	s, err := c.Current(ctx)
 	if err != nil {
 		return err
 	}
-	r.planned, r.owed = now, false
+	r.planned, r.planDue = now, false
 	s = s.Clone()
 	cs.reportReplicas(ctx, c, s, now)
 	if cs.reported.Swap(c) != c || changed {
@@ -91,7 +93,10 @@ func (cs *controllers) act(ctx context.Context, c *etcd.Client, s *registry.Snap
 	cs.table.Exclusively(func() {
 		for _, a := range d.Actions {
 			boots := a.Kind == cluster.StartPrimary || a.Kind == cluster.ColdRestart
-			if a.By == cs.records.Self() && (!boots || cs.member.MayStart(a.VM)) && !cs.cache.WaitsForBootFiles(ctx, s, a) {
+			if a.By != cs.records.Self() || boots && !cs.member.MayStart(a.VM) {
+				continue
+			}
+			if !cs.cache.WaitsForBootFiles(ctx, s, a) {
 				cs.executor.Execute(ctx, c, s, a)
 			}
 		}

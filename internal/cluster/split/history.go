@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// History names one line of a cluster's records. A fork begins a new one.
+// History identifies one line of development of a cluster's records. Each fork begins a new history.
 type History struct {
 	Cluster    string    `json:"cluster"`
 	Origins    []string  `json:"origins,omitempty"` // the clusters that it was recovered from
@@ -17,8 +17,8 @@ type History struct {
 	By         string    `json:"by,omitempty"` // the host that began this generation
 }
 
-// Compare orders histories, the one that counts last. A fork is always later than the history that it left, because
-// neither Decided nor Generation ever falls. Only forks that don't know of each other are ordered by the clocks.
+// Compare orders histories, so that the history which wins sorts last. A fork always sorts after the history that it has left,
+// because neither Decided nor Generation ever decreases. The clocks matter only between forks that don't know of each other.
 func (h History) Compare(o History) int {
 	return cmp.Or(h.Decided.Compare(o.Decided), cmp.Compare(h.Generation, o.Generation), cmp.Compare(h.By, o.By), cmp.Compare(h.Cluster, o.Cluster))
 }
@@ -39,24 +39,24 @@ func (h History) Related(o History) bool {
 	return h.Covers(o.Cluster) || o.Covers(h.Cluster) || slices.ContainsFunc(o.Origins, h.Covers)
 }
 
-// Standing is what a machine says of itself. It needs no quorum for that.
+// Standing is what a machine says about itself in a roll call. The machine needs no quorum for that.
 type Standing struct {
 	Name    string  `json:"name"`
 	Witness bool    `json:"witness,omitempty"`
 	History History `json:"history"`
 
-	Revision int64  `json:"revision"`          // of its records, within that history
-	Member   uint64 `json:"member,omitempty"`  // the ID of its member of etcd; 0 if it has no log
-	Running  bool   `json:"running,omitempty"` // that member runs, and Revision is the member's own
-	Quorum   bool   `json:"quorum,omitempty"`
-	Refuses  bool   `json:"-"`               // it takes the records that it reads for rolled back
-	Seats    []Seat `json:"seats,omitempty"` // the members of etcd, as it last knew them
+	Revision         int64  `json:"revision"`          // of its records, within that history
+	Member           uint64 `json:"member,omitempty"`  // the ID of its member of etcd; 0 if it has no log
+	Running          bool   `json:"running,omitempty"` // that member runs, and Revision is the member's own
+	Quorum           bool   `json:"quorum,omitempty"`
+	SuspectsRollback bool   `json:"-"`               // it rejects the records that it reads, because they seem to have been rolled back
+	Seats            []Seat `json:"seats,omitempty"` // the members of etcd, as it last knew them
 
 	CA       string `json:"ca"`                 // the fingerprint of the CA that has issued its certificate
 	Round    int    `json:"round"`              // the number of that CA
-	Expiring bool   `json:"expiring,omitempty"` // its certificate is overdue
+	Expiring bool   `json:"expiring,omitempty"` // its certificate is overdue for renewal
 
-	VMs []VM `json:"vms,omitempty"` // all that its records have ever had
+	VMs []VM `json:"vms,omitempty"` // every VM that its records have ever had, including deleted ones
 }
 
 // Seat is a member of etcd.
@@ -87,7 +87,7 @@ func (s Standing) VM(name string) (_ VM, known bool) {
 	return s.VMs[at], true
 }
 
-// Has reports whether a machine's records have had a VM, and not only another one of that name.
+// Has reports whether a machine's records have had this VM, and not only another VM of the same name.
 func (s Standing) Has(v VM) bool {
 	own, known := s.VM(v.Name)
 	return known && (own.Made.IsZero() || v.Made.IsZero() || own.Made.Equal(v.Made))
@@ -101,7 +101,7 @@ func (s Standing) Voters() []Seat {
 // IsOnlyVoter reports whether a machine has a quorum by itself.
 func (s Standing) IsOnlyVoter() bool { return s.Member != 0 && s.hasOnlyVoter(s.Member) }
 
-func (s Standing) seats(id uint64) bool {
+func (s Standing) listsMember(id uint64) bool {
 	return slices.ContainsFunc(s.Seats, func(at Seat) bool { return at.ID == id })
 }
 
@@ -115,29 +115,30 @@ func (s Standing) compareRecords(o Standing) int {
 	return cmp.Or(s.History.Compare(o.History), cmp.Compare(s.Revision, o.Revision))
 }
 
-// compare is compareRecords without ties.
+// compare is compareRecords, made total: a machine with a log wins, and then the one whose name sorts first.
 func (s Standing) compare(o Standing) int {
 	return cmp.Or(s.compareRecords(o), cmp.Compare(min(s.Member, 1), min(o.Member, 1)), cmp.Compare(o.Name, s.Name))
 }
 
-// Tie says how far two machines believe each other.
-type Tie uint8
+// Relation says how far two machines trust each other.
+type Relation uint8
 
-// The ties.
+// The relations.
 const (
-	Known     Tie = iota // each has the other's key from a time when both were in one cluster
-	Stranger             // all that joins them is a cluster backup
-	Expelled             // it says that this machine was removed
-	Estranged            // one has removed the other, which has gone on all the same
+	Known     Relation = iota // each has the other's key from a time when both were in one cluster
+	Stranger                  // only a cluster backup connects them
+	Expelled                  // the other machine says that this machine was removed
+	Estranged                 // one has removed the other, which has nevertheless continued alone
 )
 
-// Report is the answer of another machine. It has only a Name unless its Tie is Known or Stranger.
+// Report is the answer of another machine. It has only a Name unless its Relation is Known or Stranger.
 type Report struct {
 	Standing
-	Tie Tie
+	Relation Relation
 }
 
 // Excludes reports whether another machine can't form a quorum with this one, although it is up.
 func (s Standing) Excludes(o Standing) bool {
-	return !s.seats(o.Member) || o.Witness && o.CA != s.CA && o.Round > s.Round // a witness can't hand on its CA
+	hasNewerCA := o.CA != s.CA && o.Round > s.Round
+	return !s.listsMember(o.Member) || o.Witness && hasNewerCA // a witness can't issue certificates of its CA
 }

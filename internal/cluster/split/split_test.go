@@ -33,12 +33,12 @@ func TestWhoIsBelieved(t *testing.T) {
 	self, later := alone("a", History{Cluster: "c"}), alone("b", History{Cluster: "c", Generation: 2})
 	witness := later
 	witness.Witness = true
-	for _, r := range []Report{{Standing: witness}, {Standing: later, Tie: Stranger}, {Standing: Standing{Name: "b"}, Tie: Estranged}} {
+	for _, r := range []Report{{Standing: witness}, {Standing: later, Relation: Stranger}, {Standing: Standing{Name: "b"}, Relation: Estranged}} {
 		if d := Decide(self, []Report{r}); d.Step != Stay || len(d.End) > 0 || !d.Holds("db") || (d.Split == "") != r.Witness {
 			t.Errorf("%+v: %+v", r, d)
 		}
 	}
-	if d := Decide(self, []Report{{Standing: later, Tie: Stranger}}); d.Holds("other") {
+	if d := Decide(self, []Report{{Standing: later, Relation: Stranger}}); d.Holds("other") {
 		t.Errorf("a stranger holds a VM that it does not have: %+v", d)
 	}
 }

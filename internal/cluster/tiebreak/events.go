@@ -10,23 +10,23 @@ import (
 
 // Sight is what a server sees without etcd.
 type Sight struct {
-	First  bool   // its name sorts before the other server's
+	First  bool   // this server's name sorts before the other server's
 	Device Device // of the other server
 	Copies []Copy // on this host
 
-	Looked Time // when the oldest report of a copy was made
-	Echo   Time // when the other server has last answered a copy on the LAN
-	Served Time // when this host has last reached what its VMs depend on, such as the LAN
-	Rhythm Time // the time between two such answers, if that is more than a second
+	Looked      Time // when the oldest report of a copy was made
+	Echo        Time // when the other server has last answered a copy on the LAN
+	Served      Time // when this host has last reached what its VMs depend on, such as the LAN
+	ServedEvery Time // the usual time between two such successes, if that is more than a second
 }
 
 // Copy is a primary or a backup on this host.
 type Copy struct {
-	VM, Token string
-	State     State
-	Epoch     uint64
-	Patience  Time // the longest that it takes to give up its peer
-	Behind    bool // see NoteBehind
+	VM, Token   string
+	State       State
+	Epoch       uint64
+	PeerTimeout Time // the longest time that it waits before it gives up its peer
+	LeftBehind  bool // see NoteLeftBehind
 }
 
 // State is what a Copy does.
@@ -48,7 +48,7 @@ func (s Sight) copyOf(vm string) (_ Copy, runs bool) {
 	return Copy{}, false
 }
 
-// stateOf returns the state of a claim's owner. It is Busy unless that process runs here, in that epoch.
+// stateOf returns the state of the copy that owns a claim. It is Busy unless that copy runs on this host, in the claim's epoch.
 func (s Sight) stateOf(vm string, cl registry.Claim) State {
 	if c, runs := s.copyOf(vm); runs && c.Token == cl.Owner && (c.Epoch == cl.Epoch || c.State == Unseen) {
 		return c.State
@@ -56,7 +56,7 @@ func (s Sight) stateOf(vm string, cl registry.Claim) State {
 	return Busy
 }
 
-// Records are what etcd has, after all writes that this server was answered for.
+// Records are what the tie-breaker needs from etcd. They include every write of this server that etcd has acknowledged.
 type Records struct {
 	Witness Witness
 	VMs     []VM
@@ -67,10 +67,10 @@ type Witness int
 
 // What a server knows of its witness.
 const (
-	Present  Witness = iota // it would, or the cluster has no tie-breaker
-	Doubtful                // only this server misses the witness, so the backup could still get a quorum
-	Away
-	None
+	Present   Witness = iota // etcd would keep its quorum, or the cluster has no tie-breaker
+	MaybeAway                // only this server misses the witness, so the backup could still get a quorum
+	Away                     // the witness is down
+	None                     // the cluster has no witness
 )
 
 // VM is the record of a VM.
@@ -78,8 +78,8 @@ type VM struct {
 	Name       string
 	Claim      registry.Claim
 	FT         bool
-	There      bool // a copy runs on the other server
-	Reservable bool // all copies know reservations, and no backup is about to take over
+	OnOther    bool // a copy runs on the other server
+	Reservable bool // all copies support reservations, and no backup is about to take over
 	HolderOff  bool // the claim's host is confirmed to be off
 }
 
@@ -98,7 +98,7 @@ type Action struct {
 	Term  Term // of AskPromise
 	News  News // of Tell
 	At    Time // when it was decided
-	Until Time // when its agent must be ended
+	Until Time // of SwitchOff and Probe: when the fence agent must be ended
 }
 
 // Kind is the kind of an Action.
@@ -106,21 +106,21 @@ type Kind int
 
 // The kinds. Reserve, Release, Record and Overrule replace a VM's claim in etcd, if that is still what the last Read has found.
 const (
-	Read       Kind = iota // the Records
-	Reserve                // Claim is reserved
-	Release                // Claim is no longer reserved
-	Record                 // Claim is that of a primary which has used its reservation
-	Overrule               // Claim is no longer reserved, and the disks may fork
-	EndBackup              // the VM's backup must not take over
-	NoteBehind             // the VM's backup is Behind from now on, because its primary has most likely continued
-	Give                   // store Claim on the drive, and then let the primary win it
-	Forget                 // what Give has stored
-	AskPromise             // call the other server's Promise
-	AskWaiver              // call its Waive
-	SwitchOff              // run the fence agent, after ending any that still runs
-	Probe                  // ask the fence agent whether the other server is off
-	Continue               // without the other server: record that it is off, with a quorum or without
-	Tell                   // the operator
+	Read           Kind = iota // read the Records
+	Reserve                    // store Claim, which is reserved
+	Release                    // store Claim, which this server no longer reserves
+	Record                     // store Claim, with which a primary has used its reservation
+	Overrule                   // store Claim, which the other server no longer reserves; the disks may fork
+	EndBackup                  // end the VM's backup, because it must not take over
+	NoteLeftBehind             // mark the VM's backup as LeftBehind, because its primary has most likely continued alone
+	Give                       // store Claim on the drive, and then let the primary win it
+	Forget                     // remove what Give has stored
+	AskPromise                 // call the other server's Promise
+	AskWaiver                  // call the other server's Waive
+	SwitchOff                  // run the fence agent, after ending any that still runs
+	Probe                      // ask the fence agent whether the other server is off
+	Continue                   // continue without the other server: record that it is off, with or without a quorum
+	Notify                     // tell the operator the News
 )
 
 // News is what the operator is told about the other server.
@@ -129,12 +129,12 @@ type News int
 // The news.
 const (
 	Ordered     News = iota // this server has begun to switch it off
-	Unconfirmed             // nothing has come of that
-	SwitchedOff
-	FoundOff // it is off, and this server has given no order
+	Unconfirmed             // the device has not confirmed the order in time
+	SwitchedOff             // the device has confirmed the order
+	FoundOff                // it is off, and this server has given no order
 )
 
-// Outcome is what has come of an Action.
+// Outcome is the result of an Action.
 type Outcome struct {
 	Failed  bool
 	Silent  bool    // not even the other server's kernel has answered

@@ -9,13 +9,13 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// Promise is the answer to a request for one.
+// Promise is a server's answer that it will neither use nor release some reservations during a Term.
 type Promise struct {
 	Term   Term
 	Claims map[string]registry.Claim // by VM: the reservations that it covers
 }
 
-// Got is what a server has been promised.
+// Got is what a server has been promised by the other server.
 type Got struct {
 	TurnEnds Time                `json:"turn_ends"`
 	Until    Time                `json:"until"`            // the end of the last promise, even if that covers no VM
@@ -33,15 +33,15 @@ func (g Got) clone() Got {
 	return g
 }
 
-// promises is the part of a Server that talks to the other one.
+// promises is the part of a Server that exchanges promises with the other server.
 type promises struct {
-	granted   Term // see Memory
-	yields    Time // until when it is the other server's turn, if that is the first
-	otherTurn Time // how long a turn it asks for
+	granted     Term // see Memory
+	yieldsUntil Time // the end of the last turn that this server has granted; it matters only if the other server is the first
+	otherTurn   Time // the length of the turn that the other server asks for
 
 	got      Got
-	lastTerm Term // that the other server has granted
-	asking   bool
+	lastTerm Term // the last term that the other server has granted
+	asking   bool // a request for a promise is under way
 	nextAsk  Time
 	waived   Time // when this server has last waived a promise
 
@@ -49,23 +49,26 @@ type promises struct {
 	missed Time // when the last request was sent that got no answer at all
 }
 
-// hear notes a sign of life. A server that gives one after its device has called it off is not off.
+// hear notes a sign of life from the other server. One that comes after the device has reported that server as off cancels the
+// report.
 func (s *Server) hear(at Time) {
-	if s.heard = max(s.heard, at); s.heard >= s.offAt {
+	s.heard = max(s.heard, at)
+	if s.heard >= s.offAt {
 		s.offAt, s.isOff = 0, false
 	}
 }
 
 // Promise answers the other server's request for a promise.
 func (s *Server) Promise(now Time, t Term) (_ Promise, granted bool) {
-	if s.hear(now); s.order != 0 {
+	s.hear(now)
+	if s.orderUntil != 0 {
 		return Promise{}, false
 	}
-	s.granted, s.yields, s.otherTurn = s.granted.atLeast(t), max(s.yields, now+t.Turn), t.Turn
+	s.granted, s.yieldsUntil, s.otherTurn = s.granted.atLeast(t), max(s.yieldsUntil, now+t.Turn), t.Turn
 	p := Promise{Term: t, Claims: map[string]registry.Claim{}}
-	for _, vm := range sorted(s.holds) {
+	for _, vm := range sortedKeys(s.holds) {
 		if h := s.holds[vm]; !h.ending && !s.isUsed(vm, h.Claim) {
-			h.Promised, h.promisedAt, h.bound = true, now, max(h.bound, now+t.Promise)
+			h.Promised, h.promisedAt, h.boundUntil = true, now, max(h.boundUntil, now+t.Promise)
 			p.Claims[vm] = h.Claim
 		}
 	}
@@ -74,7 +77,8 @@ func (s *Server) Promise(now Time, t Term) (_ Promise, granted bool) {
 
 // Waive answers the other server's request to be freed from its promise about a VM.
 func (s *Server) Waive(now Time, vm string) (granted bool) {
-	if s.hear(now); s.order != 0 {
+	s.hear(now)
+	if s.orderUntil != 0 {
 		return false
 	}
 	delete(s.got.Covers, vm)
@@ -82,10 +86,12 @@ func (s *Server) Waive(now Time, vm string) (granted bool) {
 	return true
 }
 
-// endPromise stops promising a VM's reservation, and reports whether it is free.
+// endPromise stops promising a VM's reservation, and reports whether all promises about it have ended. Until then it asks for a
+// waiver.
 func (s *Server) endPromise(now Time, vm string) (free bool) {
 	h := s.holds[vm]
-	if h.ending = true; now >= h.bound {
+	h.ending = true
+	if now >= h.boundUntil {
 		return true
 	}
 	if now >= h.nextWaiver {
@@ -96,43 +102,47 @@ func (s *Server) endPromise(now Time, vm string) (free bool) {
 }
 
 func (s *Server) waiverAnswered(a Action, o Outcome) {
-	if h := s.holds[a.VM]; !o.Failed && h != nil && h.ending && a.At >= h.promisedAt { // or else it is about an earlier hold
-		h.bound = 0
+	h := s.holds[a.VM]
+	isAwaited := h != nil && h.ending && a.At >= h.promisedAt // otherwise the answer is about an earlier hold
+	if isAwaited && !o.Failed {
+		h.boundUntil = 0
 		s.read()
 	}
 }
 
-// renew asks for a promise, while there are reservations and this server could switch the other off.
-func (s *Server) renew(now Time) {
-	if now >= s.yields {
+// askForPromise asks for a promise, while there are reservations and this server could switch the other off.
+func (s *Server) askForPromise(now Time) {
+	if now >= s.yieldsUntil {
 		s.otherTurn = 0
 	}
 	due := s.sight.Device.Ready && slices.ContainsFunc(s.records.VMs, func(v VM) bool { return v.Claim.Reserved })
-	awaitsProof := s.isSuspicious() && (now < s.got.Until || s.offAt != 0)
+	awaitsProof := s.suspectsOther() && (now < s.got.Until || s.offAt != 0)
 	if (due || awaitsProof) && !s.asking && now >= s.nextAsk {
 		s.asking, s.nextAsk = true, now+askEvery*3/4 // a call of See may come a little early
 		s.do(Action{Kind: AskPromise, Term: s.term(), At: now})
 	}
 }
 
-func (s *Server) answered(now Time, a Action, o Outcome) {
-	if s.asking = false; o.Silent {
+func (s *Server) promiseAnswered(now Time, a Action, o Outcome) {
+	s.asking = false
+	if o.Silent {
 		s.missed = a.At
 		return
 	}
-	if s.hear(now); o.Failed || a.At <= s.waived { // an answer that a waiver has overtaken may cover what was waived
+	s.hear(now)
+	if o.Failed || a.At <= s.waived { // an answer that a waiver has overtaken may cover what was waived
 		return
 	}
 	s.lastTerm = o.Promise.Term
 	s.got.TurnEnds, s.got.Until = a.At+s.lastTerm.Turn, a.At+s.lastTerm.Promise-drift
 	earlier := s.got.Covers
 	s.got.Covers = map[string]Promised{}
-	for _, vm := range sorted(earlier) {
+	for _, vm := range sortedKeys(earlier) {
 		if now < earlier[vm].Until {
 			s.got.Covers[vm] = earlier[vm]
 		}
 	}
-	for _, vm := range sorted(o.Promise.Claims) {
+	for _, vm := range sortedKeys(o.Promise.Claims) {
 		s.got.Covers[vm] = Promised{o.Promise.Claims[vm].Epoch, s.got.Until}
 	}
 }

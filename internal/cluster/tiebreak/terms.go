@@ -9,26 +9,27 @@ const (
 	askEvery = Second
 	// silence is how long the other server must give no sign of life. It is longer than the time between two test frames.
 	silence = 3 * Second
-	// longSilence replaces it before an order, if that would end a VM without fault tolerance.
+	// longSilence replaces silence before an order that would end a VM without fault tolerance.
 	longSilence = 15 * Second
-	// leeway is how much later than that an order may begin, because signs of life and answers from the LAN come once a second.
+	// leeway is how much later than its first chance an order may begin, because signs of life and answers from the LAN come only
+	// once a second.
 	leeway = 3 * Second
 	// drift is how much sooner a server stops relying on a promise, because the two clocks may run at different rates.
 	drift = Second
 
 	// MaxTime bounds the times of a Term. Two devices that each take MaxDeviceTime need less.
 	MaxTime = 360 * Second
-	// MaxDeviceTime is how long the slowest device may take that is of any use.
+	// MaxDeviceTime is the longest time that a usable fence device may take.
 	MaxDeviceTime = 60 * Second
 )
 
 // Term says how long the answer to a request for a promise counts.
 type Term struct {
-	Turn    Time `json:"turn_ns"`    // for which the second server gives no order
-	Promise Time `json:"promise_ns"` // for which the reservations are neither used nor released
+	Turn    Time `json:"turn_ns"`    // how long the second server gives no order
+	Promise Time `json:"promise_ns"` // how long the reservations are neither used nor released
 }
 
-// OldTerm is what a daemon of release 0.9 asks for and grants, whatever it is told.
+// OldTerm is the term that a daemon of release 0.9 always asks for and grants.
 var OldTerm = Term{Turn: 16 * Second, Promise: 25 * Second}
 
 // IsValid reports whether a Term may be granted.
@@ -36,7 +37,8 @@ func (t Term) IsValid() bool { return min(t.Turn, t.Promise) > 0 && max(t.Turn, 
 
 func (t Term) atLeast(o Term) Term { return Term{max(t.Turn, o.Turn), max(t.Promise, o.Promise)} }
 
-// Device is a fence device. Its times count from the start of its agent, and are 0 if release 0.9 has tested it.
+// Device is a fence device. Its times count from the start of its agent. They are 0 if the device was tested by release 0.9,
+// which did not measure them.
 type Device struct {
 	Ready    bool
 	Cuts     Time // until the server has stopped answering
@@ -54,20 +56,20 @@ func (d Device) allowances() (cut, confirm Time) {
 
 // quietTime is how long the other server must have been silent before an order.
 func (s *Server) quietTime() Time {
-	if slices.ContainsFunc(s.records.VMs, func(v VM) bool { return v.There && !v.FT }) {
+	if slices.ContainsFunc(s.records.VMs, func(v VM) bool { return v.OnOther && !v.FT }) {
 		return longSilence
 	}
 	return silence
 }
 
 // longestGap is the longest time between two answers from a LAN that works.
-func (s *Server) longestGap() Time { return max(s.sight.Rhythm, Second) * 5 / 2 }
+func (s *Server) longestGap() Time { return max(s.sight.ServedEvery, Second) * 5 / 2 }
 
 // firstChance is how long after the last answer this server can give an order at the earliest.
 func (s *Server) firstChance() Time {
-	wait := s.quietTime() + max(0, s.sight.Rhythm-Second)
+	wait := s.quietTime() + max(0, s.sight.ServedEvery-Second)
 	for _, c := range s.sight.Copies {
-		wait = max(wait, c.Patience)
+		wait = max(wait, c.PeerTimeout)
 	}
 	if !s.sight.First {
 		wait = max(wait, s.otherTurn)
@@ -75,8 +77,9 @@ func (s *Server) firstChance() Time {
 	return wait
 }
 
-// term returns what this server needs. A test does not show whether the time goes into the agent or into the device. So the agent gets
-// the whole time, and the device gets it again, because the agent may get through only in its last moment.
+// term returns the Term that this server needs. The test of a device does not show whether the time is spent in the agent or in
+// the device. So the agent gets the whole time, and the device gets the whole time again, because the agent may reach the device
+// only at its last moment.
 func (s *Server) term() Term {
 	cut, confirm := s.sight.Device.allowances()
 	agentEnds := s.firstChance() + leeway + cut
@@ -87,8 +90,9 @@ func (s *Server) term() Term {
 	return t
 }
 
-// Outlook returns how long clients may have to wait for this server's order, or else for the end of the promise that it has got.
-// The order is timely unless the other server grants too little, as one of release 0.9 does for a slow device.
+// Outlook returns the longest time that clients may have to wait: for this server's order, or else for the end of the promise
+// that it has received. timely is false if the other server grants too short a term for an order, as a server of release 0.9 does
+// for a slow device.
 func (s *Server) Outlook() (pause Time, timely bool) {
 	t := s.term()
 	if s.lastTerm == OldTerm {

@@ -27,7 +27,7 @@
 //  2. A server is confirmed to be off when its device says so, and it gives no sign of life on any network.
 //     The other then continues without it, if the device has said so while every backup that waits there had a promise.
 //
-//  3. A server gives the order to switch the other off only if it can serve everything that the other does: it has lost the
+//  3. A server gives an order, which is the command to switch the other off, only if it can take over: it has lost the
 //     other copy of every VM, has the promises for rule 2, and its LAN has kept answering while the other was silent.
 //     It ends the agent so early that the device, as it was measured, acts and answers before those promises run out.
 //
@@ -36,16 +36,19 @@
 //  5. The server whose name sorts first has the first turn, which each answer to its request renews. The second gives no
 //     order until the last turn that it has granted is over.
 //
-//     last answer    order         agent is ended    turn ends     promise ends
-//     first     ├─ silence ─┼─────────────────┼──────────────┤ ─ ─ ─ ─ ─ ─ ─┤
-//     second    ├────────────────────────────────────────────┼─────────────────┼───────────────┤
-//     order         agent is ended   promise ends
+// Each server's times count from the last answer that it has received:
+//
+//	      last answer    order         agent is ended    turn ends     promise ends
+//	first     ├─ silence ─┼─────────────────┼──────────────┤ ─ ─ ─ ─ ─ ─ ─┤
+//	second    ├────────────────────────────────────────────┼─────────────────┼───────────────┤
+//	                                                     order         agent is ended   promise ends
 //
 // # Why no write is lost
 //
-// A server counts a promise from when it sent its request, and the other from when it answered, which is later. So by 1, a
-// server that is off before the promise runs out has not used the reservation, and by 2 only then does a backup take over.
-// This does not depend on how long a device takes.
+// The server that asks counts a promise from when it sent its request. The server that promises counts from when it answered,
+// which is later. So by rule 1, a server that is off before the promise runs out has not used the reservation, and by rule 2 a
+// backup takes over only in that case. This does not depend on how long a device takes. It assumes that a device reports off only
+// if its server is off, and that the two clocks drift apart by less than a second during a promise.
 //
 // # Why a server that can serve stays on
 //
@@ -70,7 +73,7 @@ import (
 	"tandem/internal/core/world"
 )
 
-// Time counts nanoseconds since the host has booted, so it goes on when the daemon restarts.
+// Time counts nanoseconds since the host has booted, so it keeps counting when the daemon restarts.
 type Time = world.Time
 
 // Second is a unit of Time.
@@ -88,18 +91,19 @@ type Server struct {
 	fencing
 }
 
-// New returns a Server that goes on from what an earlier daemon has left. used has the claims that it has given to primaries,
-// by VM, and an empty claim for each note that can't be read.
-func New(name string, now Time, m Memory, used map[string]registry.Claim) *Server {
+// New returns a Server that continues from the state that an earlier daemon has saved. used has the claims that were given to
+// primaries, by VM, and an empty claim for each VM whose note can't be read.
+func New(name string, now Time, m SavedState, used map[string]registry.Claim) *Server {
 	s := &Server{name: name}
 	s.holds, s.used, s.handovers, s.waits = map[string]*hold{}, map[string]registry.Claim{}, map[string]Time{}, map[string]Time{}
 	maps.Copy(s.used, used)
-	s.heard, s.granted, s.got, s.order, s.offAt = now, m.Granted, m.Got.clone(), m.Order, m.OffAt
-	s.yields = now + cmp.Or(m.Granted.Turn, OldTerm.Turn) // that daemon may have answered just before it ended
-	for _, vm := range sorted(m.Holds) {
+	s.heard, s.granted, s.got, s.orderUntil, s.offAt = now, m.Granted, m.Got.clone(), m.Order, m.OffAt
+	s.yieldsUntil = now + cmp.Or(m.Granted.Turn, OldTerm.Turn) // the earlier daemon may have answered just before it ended
+	for _, vm := range sortedKeys(m.Holds) {
 		h := &hold{Hold: m.Holds[vm]}
-		if s.holds[vm] = h; h.Promised {
-			h.bound = now + max(m.Granted.Promise, OldTerm.Promise)
+		s.holds[vm] = h
+		if h.Promised {
+			h.boundUntil = now + max(m.Granted.Promise, OldTerm.Promise)
 		}
 	}
 	if s.offAt != 0 {
@@ -114,23 +118,23 @@ func New(name string, now Time, m Memory, used map[string]registry.Claim) *Serve
 // Name returns the name of the server.
 func (s *Server) Name() string { return s.name }
 
-// Memory is what must outlive the daemon, and may end with the host's boot. It must be stored before any answer is sent, and
-// before a Release or a SwitchOff is begun.
-type Memory struct {
+// SavedState is what must outlive the daemon, but need not outlive a reboot of the host. It must be stored before any answer is
+// sent, and before a Release or a SwitchOff is begun.
+type SavedState struct {
 	Holds   map[string]Hold `json:"-"`
 	Granted Term            `json:"granted,omitzero"` // the longest times that the other server was ever given
-	Got     Got             `json:"got,omitzero"`     // only while the other server is missed
+	Got     Got             `json:"got,omitzero"`     // stored only while the other server is suspected to be off
 	Order   Time            `json:"order,omitempty"`  // until when an order is under way
 	OffAt   Time            `json:"off_at,omitempty"`
 }
 
-// Memory returns what is to be stored now.
-func (s *Server) Memory() Memory {
-	m := Memory{Holds: map[string]Hold{}, Granted: s.granted, Order: s.order, OffAt: s.offAt}
-	for _, vm := range sorted(s.holds) {
+// SavedState returns what is to be stored now.
+func (s *Server) SavedState() SavedState {
+	m := SavedState{Holds: map[string]Hold{}, Granted: s.granted, Order: s.orderUntil, OffAt: s.offAt}
+	for _, vm := range sortedKeys(s.holds) {
 		m.Holds[vm] = s.holds[vm].Hold
 	}
-	if s.isSuspicious() {
+	if s.suspectsOther() {
 		m.Got = s.got.clone()
 	}
 	return m
@@ -148,21 +152,21 @@ func (s *Server) See(now Time, sight Sight) {
 	s.decide(now)
 }
 
-// IsHurried reports whether clients may be waiting for something that only time will bring.
+// IsHurried reports whether clients may be waiting for a timeout, so that See should be called more often.
 func (s *Server) IsHurried(now Time) bool {
-	isBound := func(vm string) bool { return s.holds[vm].ending && now < s.holds[vm].bound+Second }
-	return s.isSuspicious() && now < s.got.Until+silence || slices.ContainsFunc(sorted(s.holds), isBound)
+	isBound := func(vm string) bool { return s.holds[vm].ending && now < s.holds[vm].boundUntil+Second }
+	return s.suspectsOther() && now < s.got.Until+silence || slices.ContainsFunc(sortedKeys(s.holds), isBound)
 }
 
 // Done tells the server the outcome of an action.
 func (s *Server) Done(now Time, a Action, o Outcome) {
 	switch a.Kind {
 	case Read:
-		s.agree(now, o)
+		s.reconcile(now, o)
 	case Reserve, Release, Record, Overrule, EndBackup:
 		s.written(a, o)
 	case AskPromise:
-		s.answered(now, a, o)
+		s.promiseAnswered(now, a, o)
 	case AskWaiver:
 		s.waiverAnswered(a, o)
 	case SwitchOff, Probe:
@@ -174,13 +178,14 @@ func (s *Server) Done(now Time, a Action, o Outcome) {
 }
 
 func (s *Server) decide(now Time) {
-	s.renew(now)
+	s.askForPromise(now)
 	s.fence(now)
-	s.use(now)
+	s.useReservations(now)
 	s.watchBackups(now)
 }
 
-// Actions returns what is to be done since the last call. None of them may wait for another.
+// Actions returns the actions that have become due since the last call. They must run concurrently, so that none waits for
+// another.
 func (s *Server) Actions() (list []Action) {
 	list, s.actions = s.actions, nil
 	return list
@@ -188,4 +193,4 @@ func (s *Server) Actions() (list []Action) {
 
 func (s *Server) do(a Action) { s.actions = append(s.actions, a) }
 
-func sorted[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -31,9 +31,9 @@ type bench struct {
 
 func newBench(first bool) *bench {
 	b := &bench{now: 100 * Second}
-	b.Server = New("a", b.now, Memory{}, nil)
+	b.Server = New("a", b.now, SavedState{}, nil)
 	b.sight = Sight{First: first, Device: quick, Copies: []Copy{{VM: "x", Token: ours.Owner, State: Leading, Epoch: 1}, {VM: "y", Token: "y on a", State: Busy, Epoch: 4}}}
-	b.records = Records{Witness: None, VMs: []VM{{Name: "x", Claim: ours, FT: true, There: true, Reservable: true}, {Name: "y", Claim: theirs, FT: true, There: true}}}
+	b.records = Records{Witness: None, VMs: []VM{{Name: "x", Claim: ours, FT: true, OnOther: true, Reservable: true}, {Name: "y", Claim: theirs, FT: true, OnOther: true}}}
 	return b
 }
 
@@ -85,11 +85,11 @@ func (b *bench) did(kind Kind) (Action, bool) {
 	return Action{}, false
 }
 
-func (b *bench) restart() { b.Server = New("a", b.now, b.Memory(), nil) }
+func (b *bench) restart() { b.Server = New("a", b.now, b.SavedState(), nil) }
 
 // An order comes only when rules 3 and 5 allow it, and then at once.
 func TestWhenToOrder(t *testing.T) {
-	plain := VM{Name: "z", There: true}
+	plain := VM{Name: "z", OnOther: true}
 	for name, c := range map[string]struct {
 		second bool
 		before func(*bench) // the loss of b
@@ -118,7 +118,7 @@ func TestWhenToOrder(t *testing.T) {
 			after: func(b *bench) { b.sight.Copies = b.sight.Copies[:1] }},
 		"no copy waits": {before: func(b *bench) { b.records.VMs = b.records.VMs[:1] }, want: silence,
 			after: func(b *bench) { b.sight.Copies = []Copy{{VM: "x", State: Alone}} }},
-		"the copies are slow to give up": {before: func(b *bench) { b.sight.Copies[1].Patience = 12 * Second }, want: 12 * Second,
+		"the copies are slow to give up": {before: func(b *bench) { b.sight.Copies[1].PeerTimeout = 12 * Second }, want: 12 * Second,
 			after: func(b *bench) { b.sight.Copies[1].State = Busy; b.run(12 * Second); b.sight.Copies[1].State = Waiting }},
 		"b is of release 0.9":      {before: func(b *bench) { b.old = true }, want: silence},
 		"and its device is slow":   {before: func(b *bench) { b.old, b.sight.Device = true, Device{true, 12 * Second, 13 * Second} }},
@@ -242,7 +242,7 @@ func TestLateAnswers(t *testing.T) {
 	lost := b.lose()
 	b.run(Second)
 	b.Done(b.now, Action{Kind: AskWaiver, VM: "x", At: lost - Second}, Outcome{})
-	if b.holds["x"].bound == 0 {
+	if b.holds["x"].boundUntil == 0 {
 		t.Error("an earlier waiver has ended a promise")
 	}
 	b.Waive(b.now, "y")
@@ -262,7 +262,7 @@ func TestUnansweredWrites(t *testing.T) {
 	}{{None, []Kind{Reserve}, false}, {None, nil, true}, {Present, []Kind{Release}, false}} {
 		b.records.Witness, b.failing = step.witness, step.failing
 		b.run(2 * Second)
-		if _, holds := b.Memory().Holds["x"]; holds != step.holds {
+		if _, holds := b.SavedState().Holds["x"]; holds != step.holds {
 			t.Errorf("step %d: the server holds the reservation: %v", at, holds)
 		}
 	}

@@ -12,7 +12,12 @@ import (
 	hostfiles "tandem/internal/host"
 )
 
-// A DiskDir can have three more kinds of files, which only daemons use:
+// This file keeps copies of disks from being trusted or overwritten after a fork. The rule: a copy that may be stale loses its
+// mark, so no VM boots from it by itself, and a copy that may have writes which the VM lacks is renamed, so no resynchronization
+// overwrites it. Each change is one rename followed by a flush of the directory, so a crash leaves the old state or the new one.
+// The daemon decides when either applies (registry.Fork).
+//
+// For this, a DiskDir can have three more kinds of files, which only daemons use:
 //
 //	disks.tandem.doubted   the mark, after its host was told to continue alone: another host may have newer copies
 //	disks.tandem.alone     the last claim with which a primary has continued alone on these disks, by the tie-breaker
@@ -23,7 +28,7 @@ const (
 	asideSuffix   = ".aside"
 )
 
-// Doubt makes the disks stale, but remembers their mark.
+// Doubt marks the disks as possibly stale. It keeps their mark under another name, so that Trust can restore it.
 func (d DiskDir) Doubt() error {
 	if err := os.Rename(d.MarkFile(), d.MarkFile()+doubtedSuffix); !errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(err, d.sync())
@@ -56,7 +61,7 @@ func (d DiskDir) NoteAlone(claim []byte) error {
 	return nil
 }
 
-// Alone returns that claim, or nothing.
+// Alone returns the claim that NoteAlone has stored, or nothing.
 func (d DiskDir) Alone() []byte {
 	claim, _ := hostfiles.ReadPlain(d.MarkFile()+aloneSuffix, maxMark) // the daemon has a copy in its state directory
 	return claim

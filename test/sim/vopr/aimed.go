@@ -9,8 +9,9 @@ import (
 	"tandem/internal/core/world"
 )
 
-// Some states last only a round trip, so a fault at a random time seldom meets them. Whether any seed does then changes with each
-// change of the protocol's timing or of the list of faults. The faults in this file wait for such a state instead, and each has a mark in Sometimes.
+// Some states last only a round trip, so a fault at a random time seldom meets them. Whether any seed meets one would then depend
+// on the protocol's timing and on the list of faults. The faults in this file wait for such a state instead, and each has a mark
+// in Sometimes.
 
 const (
 	markHeldPause   = "a primary is paused while it holds an output"
@@ -55,7 +56,7 @@ func (c *cluster) killDuringRequest() {
 	})
 }
 
-// killBeforeAck lets a primary log which outputs have left, while it holds later ones that will never leave it.
+// killBeforeAck kills a primary after it has logged which outputs have left, and while it still holds later outputs.
 func (c *cluster) killBeforeAck() {
 	held := false
 	hasJustReleased := func(primary, backup *copyOf) bool {

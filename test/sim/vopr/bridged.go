@@ -81,7 +81,7 @@ func (c *cluster) flow(s *stream, during world.Time) {
 	}
 }
 
-// hindrances make a handover slow or make it fail, and leave its primary alive.
+// hindrances make a handover slow or make it fail, and leave the primary alive.
 var hindrances = []func(c *cluster, v *vm){
 	func(*cluster, *vm) {},
 	func(c *cluster, _ *vm) { c.net.Late, c.net.LateBy = 10, c.plan.timeout/4 },
@@ -122,8 +122,11 @@ func (c *cluster) moveUnderFrames(v *vm) {
 	hindrances[c.chance().IntN(len(hindrances))](c, v)
 	if c.plan.several && c.one(3) {
 		c.move(v)
-	} else if c.handOver(from); c.one(2) && c.w.RunUntil(during, func() bool { return v.protected() && v.primary() != from }) {
-		c.handOver(v.primary())
+	} else {
+		c.handOver(from)
+		if c.one(2) && c.w.RunUntil(during, func() bool { return v.protected() && v.primary() != from }) {
+			c.handOver(v.primary())
+		}
 	}
 	c.w.Run(during)
 	c.rest()

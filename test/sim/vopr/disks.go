@@ -12,17 +12,18 @@ import (
 	"tandem/test/sim"
 )
 
-// Replicated disks that the cluster manages. The real planner chooses where a VM boots, from the
-// marks that the hosts have; the clients' history shows whether that lost an acknowledged write.
+// This file simulates replicated disks that the cluster manages. The real planner chooses where a VM boots, from the marks that
+// the hosts have. The clients' history shows whether that has lost an acknowledged write.
 
-// bootHost asks the planner where a VM starts of which no copy is left; nil for nowhere.
+// bootHost asks the planner where to boot a VM that has no copy left. It returns nil if the VM must wait.
 func (c *cluster) bootHost(v *vm) *host {
 	record, err := v.Arbiter.Read()
 	if err != nil {
 		return nil
 	}
 	in, known := planner.Instance{VM: v.Name, Epoch: record.Epoch, Arbiter: true, Fence: true, Replicated: true}, record
-	if in.Reserved = v.Arbiter.Reserved; in.Reserved {
+	in.Reserved = v.Arbiter.Reserved
+	if in.Reserved {
 		in.Owner, known = c.holderOf(v).name, v.Arbiter.Behind
 	}
 	var hosts []planner.Host
@@ -55,7 +56,7 @@ func (c *cluster) bootHost(v *vm) *host {
 	return h
 }
 
-// checkDisks holds each two copies of a VM's disk to the invariant that a resynchronization relies on.
+// checkDisks checks, for each pair of copies of a VM's disk, the invariant that a resynchronization relies on.
 func (c *cluster) checkDisks(v *vm) {
 	for i, disk := range v.own {
 		for j, other := range v.own[:i] {

@@ -9,8 +9,8 @@ import (
 	"tandem/test/sim"
 )
 
-// A power cut reveals a flush that a host lacks only if it comes in that very moment. So these checks look at
-// what is on stable storage each time that it matters. The layout is that of machinetest/testdata/service.c.
+// A power cut reveals a missing flush only if it comes at just the right moment. So these checks inspect stable storage at every
+// moment at which it matters. The layout is that of machinetest/testdata/service.c.
 const (
 	slotBytes = 1024
 	slots     = 16
@@ -44,7 +44,8 @@ func newestStable(disk *sim.Storage) (newest stored) {
 	return newest
 }
 
-// checkDurable sees an answer leave for the first time. If it is to a store, each disk from which the VM may start has that.
+// checkDurable is called when an answer leaves for the first time. If it acknowledges a store, each disk from which the VM may
+// boot must have flushed that store.
 func (c *cluster) checkDurable(v *vm, p *sim.Process, m message) {
 	record, err := v.Arbiter.Read()
 	if err != nil || m[wOp] != 1 || !c.plan.managed {
@@ -60,7 +61,8 @@ func (c *cluster) checkDurable(v *vm, p *sim.Process, m message) {
 	}
 }
 
-// checkOrder sees a write begin on one host's disk. The guest writes a state only after it has flushed the one before.
+// checkOrder is called when a write begins on one host's disk. The guest writes a state only after it has flushed the previous
+// one.
 func (c *cluster) checkOrder(disk *sim.Storage, p *sim.Process, q event.DiskRequest) {
 	if q.Op != event.DiskWrite || q.Length != slotBytes || q.ID >= 1<<61 { // higher IDs are a replica's own
 		return

@@ -302,7 +302,7 @@ func (c *cluster) powerOff(h *host) {
 // halt ends everything on a host, which stays off.
 func (c *cluster) halt(h *host) {
 	c.say("%s loses power", h.name)
-	h.up, h.daemon, h.saved.memory = false, nil, tiebreak.Memory{}
+	h.up, h.daemon, h.saved.memory = false, nil, tiebreak.SavedState{}
 	for _, k := range c.on(h) {
 		k.p.PullPlug()
 		h.gone = append(h.gone, k.p)

@@ -29,8 +29,8 @@ type pair struct {
 	c       *cluster
 	servers [2]server
 	hasLAN  bool  // the VMs are on bridges, so the servers have answers from a LAN and from each other
-	cut     bool  // the cluster's network
-	split   bool  // the LAN, so that each server still has answers from its half
+	cut     bool  // the cluster's network is cut
+	split   bool  // the LAN is split, and each server still has answers from its half
 	dead    *host // that was confirmed to be off, and has not rejoined
 }
 
@@ -91,20 +91,23 @@ func (p *pair) askLAN(i int) {
 // sendEcho has the rhythm of package tap. The other server's daemon sends the frame back.
 func (p *pair) sendEcho(i int) {
 	next := 250 * ms
-	if h := p.c.hosts[i]; h.up && p.other(h).daemon != nil && !p.split && !p.servers[0].offLAN && !p.servers[1].offLAN {
+	lanJoins := !p.split && !p.servers[0].offLAN && !p.servers[1].offLAN
+	if h := p.c.hosts[i]; h.up && p.other(h).daemon != nil && lanJoins {
 		p.servers[i].echo, next = (&daemon{c: p.c, h: h}).now(), 2*sim.Second
 	}
 	p.c.w.After(next, func() { p.sendEcho(i) })
 }
 
-// describe adds the device and the LAN to what a daemon sees. One that has not read the records knows neither.
+// describe adds the fence device and the LAN to what a daemon sees. A daemon that has not read the records does not know the
+// device.
 func (p *pair) describe(d *daemon, s *tiebreak.Sight) {
 	own, dev := p.servers[d.h.id], p.servers[1-d.h.id].device
 	s.First, s.Served = d.h.id == 0, d.now()
 	if p.hasLAN {
 		s.Echo, s.Served = own.echo, own.served
 	}
-	if s.Device.Ready = dev.exists && d.read != nil; dev.timed {
+	s.Device.Ready = dev.exists && d.read != nil
+	if dev.timed {
 		s.Device.Cuts, s.Device.Confirms = dev.login+dev.delay, 2*dev.login+dev.delay
 	}
 }
@@ -164,7 +167,8 @@ func (p *pair) begin(d *daemon, a tiebreak.Action, done func(tiebreak.Outcome)) 
 			done(tiebreak.Outcome{})
 		})
 	default:
-		if p.c.say("%s has news %d", d.h.name, a.News); a.News == tiebreak.Unconfirmed {
+		p.c.say("%s has news %d", d.h.name, a.News)
+		if a.News == tiebreak.Unconfirmed {
 			p.c.res.Marks.Add(markUnconfirmed)
 		}
 	}
@@ -254,7 +258,8 @@ func (p *pair) switchOff(h *host) {
 		return
 	}
 	p.c.res.Marks.Add(markSwitchedOff)
-	if s.fenced, s.hangs = true, false; p.servers[1-h.id].fenced {
+	s.fenced, s.hangs = true, false
+	if p.servers[1-h.id].fenced {
 		p.c.w.Breach("the servers have switched each other off")
 	}
 	if h.up {
@@ -301,7 +306,8 @@ func (p *pair) longestPause() (longest world.Time) {
 	return longest
 }
 
-// loseServer lets a server fail for good. Its backups' primaries continue in any case, and its own VMs do if its device answers.
+// loseServer lets a server fail permanently. The primaries on the other server must continue in any case. The VMs of the failed
+// server must fail over if its fence device answers.
 func (p *pair) loseServer(h *host) {
 	c, s, last := p.c, &p.servers[h.id], p.other(h)
 	pause, fault := p.longestPause(), c.chance().IntN(4)
@@ -340,7 +346,8 @@ func (p *pair) cutForAWhile(h *host) {
 		c.w.Run(length)
 		c.say("the cut is over")
 		p.cut, p.split, p.servers[h.id].offLAN = false, false, false
-		if p.rewire(); p.isJoined() && p.isFencing() {
+		p.rewire()
+		if p.isJoined() && p.isFencing() {
 			c.res.Marks.Add(markHealed)
 		}
 		c.w.Run(c.upTo(4 * sim.Second))

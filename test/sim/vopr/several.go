@@ -14,9 +14,10 @@ import (
 	"tandem/test/sim"
 )
 
-// Runs with several backups. Their storms know all faults, and passive followers and planned moves too.
-// Without storms a whole VM gets two faults in quick succession, or one in the middle of a move, and must
-// not boot from its disk. A backup that was protected can always follow a winner that was.
+// This file has the runs with several backups. A storm draws from all faults, and also from passive followers and planned moves.
+// In a run without storms, a fully protected VM gets two faults in quick succession, or one in the middle of a move, and must
+// survive without booting from its disk. A backup that was protected must always be able to follow a winner that was protected
+// too.
 
 // Several are the marks that enough runs with several backups must reach.
 var Several = []string{
@@ -32,7 +33,7 @@ var losses = []string{"kill", "crash in a turn", "host loses power", "pause", "f
 func (p *plan) widen(c *sim.Chance) {
 	p.several, p.backups, p.hosts = true, 2, max(p.hosts, 4)
 	if c.OneIn(4) {
-		p.backups = 1 // but for moves
+		p.backups = 1 // a second backup exists only during moves
 	}
 	if p.storms = c.OneIn(2); p.storms {
 		p.faults = append(p.faults, fault{name: "move", do: func(c *cluster) { c.move(c.anyVM()) }}, fault{name: "passive follower", do: (*cluster).observe})
@@ -57,8 +58,8 @@ func (c *cluster) second() {
 	c.res.Marks.Add("two faults came together")
 }
 
-// introduce says who a copy is. In runs with pairs only, every other backup is of a release that knows nothing else.
-// Some of the others are of one that defers no flushes.
+// introduce sets what a copy tells its peer about itself. In runs with pairs only, every second backup acts as a release that
+// supports only pairs. Some of the other backups act as a release that defers no flushes.
 func (c *cluster) introduce(k *copyOf) {
 	if c.plan.several || c.plan.onlyStores || c.plan.bridged || c.names%2 == 0 {
 		k.end.Self = world.Peer{Member: ft.Member{Name: k.p.Name, Address: k.p.Name}, Groups: true, Checksums: true, Stations: true, Additional: c.plan.several}
@@ -67,7 +68,7 @@ func (c *cluster) introduce(k *copyOf) {
 	}
 }
 
-// vacant is a host that has no copy of a VM, nil if there is none.
+// vacant returns a host that has no copy of a VM, or nil if it finds none.
 func (c *cluster) vacant(v *vm) *host {
 	for range c.hosts {
 		h := c.anyHost()
@@ -78,11 +79,12 @@ func (c *cluster) vacant(v *vm) *host {
 	return nil
 }
 
-// replenish gives a VM as many backups as the plan says. One that may yet rejoin counts.
+// replenish gives a VM as many backups as the plan says. A backup that may still rejoin counts.
 func (c *cluster) replenish(v *vm, on *copyOf) {
 	n := 0
 	for _, k := range v.copies {
-		if k != on && !k.passive && !k.p.Gone() && k.Role() == ft.RoleBackup && (k.to == on || k.Status().State != ft.Receiving) {
+		isLiveBackup := !k.passive && !k.p.Gone() && k.Role() == ft.RoleBackup
+		if k != on && isLiveBackup && (k.to == on || k.Status().State != ft.Receiving) {
 			n++
 		}
 	}
@@ -108,7 +110,7 @@ func (k *copyOf) protectedBy() (n int) {
 	return n
 }
 
-// move makes before it breaks: it adds a backup, and then hands over to it or dismisses another.
+// move first adds a backup, and then hands over to it or dismisses another backup.
 func (c *cluster) move(v *vm) {
 	on, h := v.primary(), c.vacant(v)
 	if on == nil || h == nil {
@@ -136,7 +138,8 @@ func (c *cluster) finishMove(on, added *copyOf, primary bool) {
 	default:
 		what, err = "a move replaced a backup", on.DetachBackup(oldest[i].Name)
 	}
-	if c.say("the operator asks %s: %s: %v", on.p.Name, what, err); err == nil {
+	c.say("the operator asks %s: %s: %v", on.p.Name, what, err)
+	if err == nil {
 		c.res.Marks.Add(what)
 	}
 	on.p.Wake()
@@ -155,7 +158,8 @@ func (c *cluster) observe() {
 	cfg, last := c.config(k), event.Seq(0)
 	cfg.Loaded = func(_ *machine.Machine, seq event.Seq) error { last = seq; return nil }
 	cfg.Sink = func(e event.Entry) error {
-		if last++; e.Seq != last {
+		last++
+		if e.Seq != last {
 			c.w.Breach("%s gets entry %d in place of %d", k.p.Name, e.Seq, last)
 		}
 		c.res.Marks.Add("a passive follower executes the log")
@@ -173,7 +177,7 @@ func (c *cluster) observe() {
 	k.end.Redial()
 }
 
-// reportSeveral sees what a copy says in a run with several backups.
+// reportSeveral checks an event of a copy in a run with several backups.
 func (c *cluster) reportSeveral(k *copyOf, e replica.Event) {
 	find := func(is func(*copyOf) bool) *copyOf {
 		if i := slices.IndexFunc(k.v.copies, is); i >= 0 {

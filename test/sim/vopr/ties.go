@@ -27,7 +27,7 @@ type daemon struct {
 
 // saved is what outlives a daemon.
 type saved struct {
-	memory tiebreak.Memory           // until the host loses power
+	memory tiebreak.SavedState       // until the host loses power
 	used   map[string]registry.Claim // on its drive
 }
 
@@ -89,7 +89,7 @@ func (d *daemon) passIn(wait world.Time) {
 
 // act stores the server's memory, begins its actions, and arranges the next pass.
 func (d *daemon) act() {
-	d.h.saved.memory = d.Memory()
+	d.h.saved.memory = d.SavedState()
 	for _, a := range d.Actions() {
 		d.begin(a, func(o tiebreak.Outcome) {
 			d.Done(d.now(), a, o)
@@ -109,8 +109,9 @@ func (d *daemon) sight() tiebreak.Sight {
 	s := tiebreak.Sight{Looked: d.now()}
 	for _, k := range d.c.on(d.h) {
 		status := k.Status()
-		c := tiebreak.Copy{VM: k.v.Name, Token: k.p.Name, State: max(states[status.State], tiebreak.Busy), Epoch: uint64(status.Epoch), Patience: 4 * d.c.plan.timeout, Behind: k.behind}
-		if s.Copies = append(s.Copies, c); k.v.claim().Owner == c.Token { // some faults put two copies on one host, and the first counts
+		c := tiebreak.Copy{VM: k.v.Name, Token: k.p.Name, State: max(states[status.State], tiebreak.Busy), Epoch: uint64(status.Epoch), PeerTimeout: 4 * d.c.plan.timeout, LeftBehind: k.behind}
+		s.Copies = append(s.Copies, c)
+		if k.v.claim().Owner == c.Token { // some faults put two copies on one host, and the first counts
 			slices.Reverse(s.Copies)
 		}
 	}
@@ -149,7 +150,7 @@ func (d *daemon) begin(a tiebreak.Action, done func(tiebreak.Outcome)) {
 		soon(d.readRecords)
 	case tiebreak.Reserve, tiebreak.Release, tiebreak.Record, tiebreak.Overrule:
 		soon(func() tiebreak.Outcome { return d.write(a) })
-	case tiebreak.Give, tiebreak.Forget, tiebreak.NoteBehind, tiebreak.EndBackup:
+	case tiebreak.Give, tiebreak.Forget, tiebreak.NoteLeftBehind, tiebreak.EndBackup:
 		soon(func() tiebreak.Outcome { d.actOnHost(a); return tiebreak.Outcome{} })
 	default:
 		d.c.pair.begin(d, a, done)
@@ -163,7 +164,7 @@ func (d *daemon) actOnHost(a tiebreak.Action) {
 		v.Arbiter.Give(recordOf(a.Claim))
 	}
 	for _, k := range d.c.on(d.h) {
-		if k.v == v && a.Kind == tiebreak.NoteBehind {
+		if k.v == v && a.Kind == tiebreak.NoteLeftBehind {
 			k.behind = true
 		} else if k.v == v && a.Kind == tiebreak.EndBackup {
 			d.c.w.Breach("%s was left behind, and its primary's server is taken for off", k.p.Name)
@@ -182,7 +183,7 @@ func (d *daemon) readRecords() tiebreak.Outcome {
 		d.read[v.Name] = v.claim()
 		cl := d.read[v.Name].Claim
 		there := slices.ContainsFunc(v.copies, func(k *copyOf) bool { return k.host != d.h && !k.p.Gone() })
-		r.VMs = append(r.VMs, tiebreak.VM{Name: v.Name, Claim: cl, FT: true, There: there, Reservable: true, HolderOff: d.c.pair.isDead(cl.Node)})
+		r.VMs = append(r.VMs, tiebreak.VM{Name: v.Name, Claim: cl, FT: true, OnOther: there, Reservable: true, HolderOff: d.c.pair.isDead(cl.Node)})
 	}
 	return tiebreak.Outcome{Records: r}
 }

@@ -33,7 +33,7 @@ type Agents struct {
 	Controller *Controller
 }
 
-// List describes all routed addresses, and the agents that are left of earlier ones.
+// List describes all routed addresses, and the agents that are left over from earlier addresses.
 func (as *Agents) List(ctx context.Context) ([]client.AddressInfo, error) {
 	_, s, err := as.Records.Load(ctx)
 	if err != nil {
@@ -96,7 +96,7 @@ func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (no
 		text, _ := json.Marshal(a.Secrets) // strings always have an encoding
 		record.Sealed = string(text)
 	}
-	return none, as.save(ctx, c, s, v, append(others(s, v, a.Address), record), fmt.Sprintf("move %v with the agent %s", a.Address, a.Agent))
+	return none, as.save(ctx, c, s, v, append(otherAgents(s, v, a.Address), record), fmt.Sprintf("move %v with the agent %s", a.Address, a.Agent))
 }
 
 // Delete removes the agent of an address. The address stays where it is.
@@ -116,7 +116,7 @@ func (as *Agents) Delete(ctx context.Context, vm string, query url.Values) (none
 	if address, err = choose(vm, candidates, address); err != nil {
 		return none, err
 	}
-	return none, as.save(ctx, c, s, v, others(s, v, address), fmt.Sprintf("delete the agent of %v", address))
+	return none, as.save(ctx, c, s, v, otherAgents(s, v, address), fmt.Sprintf("delete the agent of %v", address))
 }
 
 // loadAgents is LoadVM for a VM that must have an agent.
@@ -141,7 +141,7 @@ func choose(vm string, candidates []netip.Addr, given netip.Addr) (netip.Addr, e
 	return given, nil
 }
 
-func others(s *registry.Snapshot, v client.VM, address netip.Addr) []registry.AddressAgent {
+func otherAgents(s *registry.Snapshot, v client.VM, address netip.Addr) []registry.AddressAgent {
 	return slices.DeleteFunc(slices.Clone(s.AgentsOf(v)), func(a registry.AddressAgent) bool { return a.Public.Address == address })
 }
 

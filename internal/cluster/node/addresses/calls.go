@@ -15,26 +15,26 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// loudCalls is how many calls in a row get events. Later ones get an event only if their outcome is new.
-const loudCalls = 8
+// reportedCalls is how many calls in a row get events. Later ones get an event only if their outcome is new.
+const reportedCalls = 8
 
 // beginCall runs the agent that brings an address here. k.mu is held.
-func (k *Controller) beginCall(daemon context.Context, w *watch, of client.RoutedAddress, agent registry.AddressAgent) {
+func (ac *Controller) beginCall(daemon context.Context, w *watch, of client.RoutedAddress, agent registry.AddressAgent) {
 	ctx, end := context.WithCancel(daemon)
 	w.endCall = end
-	self, loud := k.records.Self(), w.State.Calls < loudCalls
-	tell := func(text string) { k.records.EventSoon(daemon, of.VM, records.KindAddress, text) }
-	if loud {
+	self, reported := ac.records.Self(), w.State.Calls < reportedCalls
+	tell := func(text string) { ac.records.EventSoon(daemon, of.VM, records.KindAddress, text) }
+	if reported {
 		tell(fmt.Sprintf("%s calls %s %s, to get %v", self, agent.Public.Agent, ocf.Start, of.Address))
 	}
-	k.local.Go(func() {
-		defer k.Due.Raise()
+	ac.local.Go(func() {
+		defer ac.Due.Raise()
 		defer end()
 		began := time.Now()
-		err := k.run(ctx, of.VM, agent, ocf.Start, ocf.Timeout(agent.Public))
-		k.dropLocal(of.Address)
-		k.mu.Lock()
-		defer k.mu.Unlock()
+		err := ac.run(ctx, of.VM, agent, ocf.Start, ocf.Timeout(agent.Public))
+		ac.dropLocal(of.Address)
+		ac.mu.Lock()
+		defer ac.mu.Unlock()
 		outcome, failed := "has succeeded", false
 		switch {
 		case err != nil && ctx.Err() != nil:
@@ -42,40 +42,41 @@ func (k *Controller) beginCall(daemon context.Context, w *watch, of client.Route
 		case err != nil:
 			outcome, failed, w.Trouble = "has failed: "+err.Error(), true, err.Error()
 		}
-		if loud || failed != w.State.Failed {
+		if reported || failed != w.State.Failed {
 			tell(fmt.Sprintf("after %.1f s, the call of %s for %v on %s %s", time.Since(began).Seconds(), agent.Public.Agent, of.Address, self, outcome))
 		}
-		w.State.Ended(k.local.System.Uptime(), failed)
+		w.State.Ended(ac.local.System.Uptime(), failed)
 	})
 }
 
-// dropLocal takes back what some agents do after the move. A server with the guest's address would send its checks to itself.
-func (k *Controller) dropLocal(address netip.Addr) {
-	if err := k.local.System.DropAddress(address); err != nil {
-		k.local.Log.Warn("the address of a routed card may be left on an interface of this server: remove it with ip address del", "address", address, "err", err)
+// dropLocal removes the guest's address from this server's devices, where some agents add it after the move. A server with that
+// address would send its checks of the guest to itself.
+func (ac *Controller) dropLocal(address netip.Addr) {
+	if err := ac.local.System.DropAddress(address); err != nil {
+		ac.local.Log.Warn("the address of a routed card may be left on an interface of this server: remove it with ip address del", "address", address, "err", err)
 	}
 }
 
-func (k *Controller) run(ctx context.Context, vm string, agent registry.AddressAgent, action ocf.Action, limit time.Duration) error {
-	whole, err := agent.Open(k.local.OpenSecret)
+func (ac *Controller) run(ctx context.Context, vm string, agent registry.AddressAgent, action ocf.Action, limit time.Duration) error {
+	whole, err := agent.Open(ac.local.OpenSecret)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err = k.local.System.CallAgent(ctx, ocf.Call{AddressAgent: whole, Action: action, VM: vm, Server: k.records.Self(), Programs: k.local.AddressAgents})
+	err = ac.local.System.CallAgent(ctx, ocf.Call{AddressAgent: whole, Action: action, VM: vm, Server: ac.records.Self(), Programs: ac.local.AddressAgents})
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%s %s has not ended within %v: check that this server reaches the provider", whole.Agent, action, limit)
 	}
 	return err
 }
 
-// rehearsal is the last run of the harmless action.
+// rehearsal is the last run of ocf.Validate, which changes nothing.
 type rehearsal struct {
-	agent   string // its ID
+	agent   string // the ID of the agent that was run
 	trouble string
 	ended   time.Time
-	running bool // one that the controller has begun
+	running bool // rehearseIfDue has begun a run that has not ended
 }
 
 // Rehearsals count towards a provider's rate limit, so they are rare.
@@ -86,32 +87,34 @@ const (
 )
 
 // rehearseIfDue begins a rehearsal on a backup's server. k.mu is held.
-func (k *Controller) rehearseIfDue(ctx context.Context, w *watch, vm string, agent registry.AddressAgent) {
+func (ac *Controller) rehearseIfDue(ctx context.Context, w *watch, vm string, agent registry.AddressAgent) {
 	last, wait := w.rehearsal, rehearseEvery
 	if last.trouble != "" {
 		wait = rehearseAgain
 	}
-	if agent.ID == "" || last.running || w.State.Calling || last.agent == agent.ID && time.Since(last.ended) < wait {
+	isRecent := last.agent == agent.ID && time.Since(last.ended) < wait
+	isBusy := last.running || w.State.Calling
+	if agent.ID == "" || isBusy || isRecent {
 		return
 	}
 	w.rehearsal.running = true
-	k.local.Go(func() {
-		k.rehearse(ctx, vm, agent)
-		k.mu.Lock()
-		defer k.mu.Unlock()
+	ac.local.Go(func() {
+		ac.rehearse(ctx, vm, agent)
+		ac.mu.Lock()
+		defer ac.mu.Unlock()
 		w.rehearsal.running = false
 	})
 }
 
-// rehearse runs the harmless action, notes the outcome for the status, and returns what is wrong.
-func (k *Controller) rehearse(ctx context.Context, vm string, agent registry.AddressAgent) (trouble string) {
-	defer k.Due.Raise()
-	if err := k.run(ctx, vm, agent, ocf.Validate, rehearsalTime); err != nil {
+// rehearse runs ocf.Validate, notes the outcome for the status, and returns what is wrong.
+func (ac *Controller) rehearse(ctx context.Context, vm string, agent registry.AddressAgent) (trouble string) {
+	defer ac.Due.Raise()
+	if err := ac.run(ctx, vm, agent, ocf.Validate, rehearsalTime); err != nil {
 		trouble = err.Error()
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if w := k.watches[agent.Public.Address]; w != nil && ctx.Err() == nil {
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	if w := ac.watches[agent.Public.Address]; w != nil && ctx.Err() == nil {
 		w.rehearsal = rehearsal{agent: agent.ID, trouble: trouble, ended: time.Now(), running: w.rehearsal.running}
 	}
 	return trouble

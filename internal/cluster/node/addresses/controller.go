@@ -26,19 +26,19 @@ import (
 	"tandem/internal/cluster/vmspec"
 )
 
-// Controller follows the routed addresses of this server's copies. It brings those of the primaries here, and rehearses that
-// for the backups. It needs no quorum, because it uses the last records that this server has seen or stored.
+// Controller follows the routed addresses of this server's copies. It brings the addresses of the primaries to this server, and
+// rehearses that for the backups. It needs no quorum, because it uses the last records that this server has seen or stored.
 type Controller struct {
 	local   *local.Host
 	records *records.Records
 	table   *processes.Table
-	lookout lookout
+	poller  statusPoller
 
 	Due controller.Signal // a call has ended, or a copy has answered
 
 	mu      sync.Mutex
 	watches map[netip.Addr]*watch
-	stored  []byte // what memoryFile has
+	stored  []byte // what stateFile has
 }
 
 // watch is what this server knows of one address.
@@ -51,8 +51,8 @@ type watch struct {
 	report    registry.AddressReport // has no VM while this server has no copy
 }
 
-// memoryFile keeps a new daemon from calling again too early. It is in RUN, because it must end with the processes of the copies.
-const memoryFile = "addresses.json"
+// stateFile keeps a new daemon from calling again too early. It is in RUN, because it must end with the processes of the copies.
+const stateFile = "addresses.json"
 
 // NewController connects a Controller to the parts that it uses.
 func NewController(lh *local.Host, rc *records.Records, table *processes.Table) *Controller {
@@ -60,75 +60,78 @@ func NewController(lh *local.Host, rc *records.Records, table *processes.Table) 
 }
 
 // Load reads what an earlier daemon has left. A call that was under way has ended with that daemon.
-func (k *Controller) Load() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (ac *Controller) Load() {
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
 	var stored map[netip.Addr]watch
-	if k.stored, _ = os.ReadFile(filepath.Join(k.local.Run, memoryFile)); json.Unmarshal(k.stored, &stored) != nil {
+	ac.stored, _ = os.ReadFile(filepath.Join(ac.local.Run, stateFile))
+	if json.Unmarshal(ac.stored, &stored) != nil {
 		return
 	}
 	for address, w := range stored {
-		if k.watches[address] = &w; w.State.Calling {
-			w.State.Ended(k.local.System.Uptime(), w.State.Failed)
-			k.dropLocal(address)
+		ac.watches[address] = &w
+		if w.State.Calling {
+			w.State.Ended(ac.local.System.Uptime(), w.State.Failed)
+			ac.dropLocal(address)
 		}
 	}
 }
 
 // Keep is the pass of the controller. It reports whether Reports has changed.
-func (k *Controller) Keep(ctx context.Context) (changed bool, _ error) {
-	s := k.records.Last()
+func (ac *Controller) Keep(ctx context.Context) (changed bool, _ error) {
+	s := ac.records.Last()
 	if len(s.Nodes) == 0 {
 		return false, nil
 	}
-	before, copies := k.Reports(), k.table.Replicas()
-	k.mu.Lock()
-	now, wanted := k.local.System.Uptime(), map[netip.Addr]bool{}
+	before, copies := ac.Reports(), ac.table.Replicas()
+	ac.mu.Lock()
+	now, wanted := ac.local.System.Uptime(), map[netip.Addr]bool{}
 	for _, p := range copies {
 		v, _ := s.VM(p.VM)
 		card, routed := vmspec.Route(v.Spec)
 		if !routed {
 			continue
 		}
-		seen := k.lookout.look(k.local, p, &k.Due)
+		seen := ac.poller.look(ac.local, p, &ac.Due)
 		for _, address := range card.Addresses {
 			wanted[address] = true
 			agent := s.AgentOf(v, address)
-			k.follow(ctx, now, client.RoutedAddress{VM: v.Name, Address: address}, agent, seen.sight(s.Claims[v.Name], address, agent.ID))
+			ac.follow(ctx, now, client.RoutedAddress{VM: v.Name, Address: address}, agent, seen.sight(s.Claims[v.Name], address, agent.ID))
 		}
 	}
-	for address, w := range k.watches {
+	for address, w := range ac.watches {
 		if wanted[address] {
 			continue
 		}
-		if w.report = (registry.AddressReport{}); w.State.Step(now, arrival.Sight{}) == arrival.End {
+		w.report = registry.AddressReport{}
+		if w.State.Step(now, arrival.Sight{}) == arrival.End {
 			w.endCall()
 		} else {
-			delete(k.watches, address)
+			delete(ac.watches, address)
 		}
 	}
-	k.lookout.forgetOthers(copies)
-	err := k.store()
-	k.mu.Unlock()
-	return !slices.Equal(before, k.Reports()), err
+	ac.poller.forgetOthers(copies)
+	err := ac.store()
+	ac.mu.Unlock()
+	return !slices.Equal(before, ac.Reports()), err
 }
 
 // follow does what is due for one address. k.mu is held.
-func (k *Controller) follow(ctx context.Context, now time.Duration, of client.RoutedAddress, agent registry.AddressAgent, sight arrival.Sight) {
-	w := cmp.Or(k.watches[of.Address], &watch{})
-	k.watches[of.Address] = w
+func (ac *Controller) follow(ctx context.Context, now time.Duration, of client.RoutedAddress, agent registry.AddressAgent, sight arrival.Sight) {
+	w := cmp.Or(ac.watches[of.Address], &watch{})
+	ac.watches[of.Address] = w
 	switch w.State.Step(now, sight) {
 	case arrival.Call:
-		k.beginCall(ctx, w, of, agent)
+		ac.beginCall(ctx, w, of, agent)
 	case arrival.End:
 		w.endCall()
 	case arrival.Announce:
-		k.records.EventSoon(ctx, of.VM, records.KindAddress, of.Address.String()+" arrives at "+k.records.Self())
+		ac.records.EventSoon(ctx, of.VM, records.KindAddress, of.Address.String()+" arrives at "+ac.records.Self())
 	}
 	r := registry.AddressReport{RoutedAddress: of, Token: sight.Token}
 	switch {
 	case sight.Role == arrival.NotPrimary:
-		k.rehearseIfDue(ctx, w, of.VM, agent)
+		ac.rehearseIfDue(ctx, w, of.VM, agent)
 		r.Agent, r.Trouble = w.rehearsal.agent, w.rehearsal.trouble
 	case sight.Role == arrival.Primary && sight.Token == w.State.Token:
 		r.Arrival, r.Settled, r.Agent = w.State.Arrival(now, sight), w.State.Stays(now, sight), w.State.Agent
@@ -140,28 +143,28 @@ func (k *Controller) follow(ctx context.Context, now time.Duration, of client.Ro
 }
 
 // Reports returns this server's part of the status, in the order of the addresses.
-func (k *Controller) Reports() (list []registry.AddressReport) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, address := range slices.SortedFunc(maps.Keys(k.watches), netip.Addr.Compare) {
-		if r := k.watches[address].report; r.VM != "" {
+func (ac *Controller) Reports() (list []registry.AddressReport) {
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	for _, address := range slices.SortedFunc(maps.Keys(ac.watches), netip.Addr.Compare) {
+		if r := ac.watches[address].report; r.VM != "" {
 			list = append(list, r)
 		}
 	}
 	return list
 }
 
-// store writes memoryFile if it has changed. k.mu is held.
-func (k *Controller) store() error {
-	if len(k.watches) == 0 && len(k.stored) == 0 {
+// store writes stateFile if it has changed. k.mu is held.
+func (ac *Controller) store() error {
+	if len(ac.watches) == 0 && len(ac.stored) == 0 {
 		return nil
 	}
-	b, err := json.Marshal(k.watches)
-	if err != nil || bytes.Equal(b, k.stored) {
+	b, err := json.Marshal(ac.watches)
+	if err != nil || bytes.Equal(b, ac.stored) {
 		return err
 	}
-	if err = etcd.WriteFile(filepath.Join(k.local.Run, memoryFile), b, 0o600); err == nil {
-		k.stored = b
+	if err = etcd.WriteFile(filepath.Join(ac.local.Run, stateFile), b, 0o600); err == nil {
+		ac.stored = b
 	}
 	return err
 }

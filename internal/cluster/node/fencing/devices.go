@@ -30,9 +30,9 @@ type Devices struct {
 	peers   *peers.Peers
 	tasks   *tasks.Runner
 
-	outlook   atomic.Pointer[registry.FenceRehearsal] // has only the times
-	found     atomic.Pointer[registry.FenceRehearsal]
-	rehearsed time.Time // only Rehearse uses it
+	outlook   atomic.Pointer[registry.FenceRehearsal] // has only Pause and TooSlow
+	found     atomic.Pointer[registry.FenceRehearsal] // the outcome of the last rehearsal
+	rehearsed time.Time                               // only Rehearse uses it
 }
 
 const (
@@ -143,7 +143,9 @@ var errWrongServer = errors.New("it says off while the server runs, so it contro
 func (ds *Devices) Rehearse(ctx context.Context, s *registry.Snapshot) {
 	partner, _ := s.Partner(ds.records.Self())
 	d, exists := s.FenceDevices[partner.Name]
-	if _, up := s.Alive[partner.Name]; !exists || !up || ds.Found().ID == d.ID && time.Since(ds.rehearsed) < rehearseEvery {
+	_, up := s.Alive[partner.Name]
+	isRecent := ds.Found().ID == d.ID && time.Since(ds.rehearsed) < rehearseEvery
+	if !exists || !up || isRecent {
 		return
 	}
 	off, err := ds.isOff(ctx, d)
@@ -153,7 +155,7 @@ func (ds *Devices) Rehearse(ctx context.Context, s *registry.Snapshot) {
 	found := registry.FenceRehearsal{ID: d.ID}
 	if err != nil {
 		if !ds.answers(ctx, partner) {
-			return // it has lost power meanwhile
+			return // the server has really lost power meanwhile
 		}
 		found.Trouble = err.Error()
 	}
@@ -172,7 +174,7 @@ func (ds *Devices) Found() registry.FenceRehearsal {
 	return found
 }
 
-// SetOutlook notes what the other server's device means for clients.
+// SetOutlook notes how long clients may have to wait when the other server fails, and whether its device is too slow to be used.
 func (ds *Devices) SetOutlook(pause time.Duration, tooSlow bool) {
 	ds.outlook.Store(&registry.FenceRehearsal{Pause: pause, TooSlow: tooSlow})
 }

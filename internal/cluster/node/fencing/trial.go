@@ -18,8 +18,9 @@ import (
 	"tandem/internal/cluster/tiebreak"
 )
 
-// trial is the work of the task which proves that a device controls its server: the server must fall silent when the
-// device is switched off, and boot when it is switched on. It also measures how long the device takes.
+// trial is the task that proves that a fence device controls its server: the server must fall silent when the device switches it
+// off, and boot when the device switches it on. The task also measures how long the device takes. A device is used for fencing
+// only after this test (IsReady), because a device that controls another machine would confirm that a running server is off.
 type trial struct {
 	devices *Devices
 	Host    string `json:"host"`
@@ -80,7 +81,7 @@ func (ds *Devices) isDispensable(s *registry.Snapshot, h client.Node) bool {
 	return h.Evacuation != "" && !s.HasCopies(h.Name) && ds.records.Votes().Survives(h.Name)
 }
 
-// isRunning reports whether a server answers, and the records say which boot of it that is.
+// isRunning reports whether a server answers, and the records have the ID of its current boot.
 func (ds *Devices) isRunning(ctx context.Context, s *registry.Snapshot, h client.Node) bool {
 	return s.Alive[h.Name].HostBoot != "" && ds.answers(ctx, h)
 }
@@ -150,10 +151,10 @@ func (w *trial) measure(ctx context.Context, h client.Node, d registry.FenceDevi
 
 // lastAnswer asks a server's daemon until ctx ends, and returns when it has last answered.
 func (ds *Devices) lastAnswer(ctx context.Context, h client.Node) (last time.Time) {
-	by := ds.peers.PeerClient(h, time.Second)
-	defer by.CloseIdleConnections()
+	peer := ds.peers.PeerClient(h, time.Second)
+	defer peer.CloseIdleConnections()
 	for ; ctx.Err() == nil; time.Sleep(listenEvery) {
-		if ds.peers.AskBy(ctx, by, h, "GET", "clock", nil, nil) == nil {
+		if ds.peers.AskBy(ctx, peer, h, "GET", "clock", nil, nil) == nil {
 			last = time.Now()
 		}
 	}

@@ -2,10 +2,10 @@
 
 // Package keyring keeps this machine's own key, and the keys of the machines that have shared a cluster with it.
 //
-// Certificates come from the cluster's CA, and replacing one needs a quorum, which in turn needs certificates. These keys
-// depend on neither. As with SSH, each machine makes its own and the others pin it. A key lasts until its machine is removed
-// or joins with a token again, so it survives rotations, and also cluster leave and cluster init. It opens only the roll
-// call and the way back into the cluster.
+// Certificates come from the cluster's CA, and replacing a certificate needs a quorum, which in turn needs certificates. The
+// machine keys depend on neither. As with SSH, each machine makes its own key and the others pin it. A key lasts until its
+// machine is removed or joins with a token again, so it survives rotations, and also cluster leave and cluster init. A key
+// authorizes only the roll call, and the request for a certificate with which a machine returns to its cluster.
 package keyring
 
 import (
@@ -28,13 +28,13 @@ import (
 	"tandem/internal/cluster/split"
 )
 
-// file is in STATE. The key and what it is used with are in one file, so that a restore can't separate them.
+// file is in STATE. The key and the rest of the State are in one file, so that a restore can't separate them.
 const file = "machine.json"
 
 // keptRemoved bounds the list of machines that were removed.
 const keptRemoved = 16
 
-// Keyring is that file.
+// Keyring holds this machine's State, and stores it in file.
 type Keyring struct {
 	local *local.Host
 
@@ -51,10 +51,10 @@ type State struct {
 	History  split.History `json:"history"`
 	Member   uint64        `json:"member,omitempty"` // as in split.Standing
 	Seats    []split.Seat  `json:"seats,omitempty"`
-	CA       string        `json:"ca,omitempty"` // the fingerprint of the last CA whose number it has learnt
-	Round    int           `json:"round,omitempty"`
-	Out      bool          `json:"out,omitempty"`  // it has heard that it was removed
-	News     string        `json:"news,omitempty"` // an event that is yet to be recorded
+	CA       string        `json:"ca,omitempty"`    // the fingerprint of the last CA whose number it knows
+	Round    int           `json:"round,omitempty"` // the number of that CA
+	Out      bool          `json:"out,omitempty"`   // it has heard that it was removed
+	News     string        `json:"news,omitempty"`  // an event that is yet to be recorded
 }
 
 // Machine is another machine. Its Key is empty while it runs a release before 0.10.
@@ -66,7 +66,7 @@ type Machine struct {
 	Removed bool     `json:"removed,omitempty"`
 }
 
-// New returns a Keyring with a new key, which counts unless Load finds one.
+// New returns a Keyring with a new key. Load replaces that key if it finds a stored one.
 func New(lh *local.Host) *Keyring {
 	seed := newSeed()
 	return &Keyring{local: lh, state: State{Seed: seed}, key: ed25519.NewKeyFromSeed(seed)}
@@ -88,7 +88,8 @@ func (k *Keyring) Load() error {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.state = (State{}); err == nil {
+	k.state = State{}
+	if err == nil {
 		err = json.Unmarshal(b, &k.state)
 	}
 	if err == nil && len(k.state.Seed) != ed25519.SeedSize {
@@ -116,7 +117,8 @@ func (k *Keyring) Change(change func(*State)) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	next := k.state
-	if change(&next); k.saved && reflect.DeepEqual(next, k.state) {
+	change(&next)
+	if k.saved && reflect.DeepEqual(next, k.state) {
 		return nil
 	}
 	if err := local.SaveJSON(k.path(), next); err != nil {
@@ -163,13 +165,14 @@ func (s *State) Learn(records *registry.Snapshot, self string) {
 	for _, m := range s.Machines {
 		_, replaced := records.Node(m.Name)
 		origin := slices.IndexFunc(records.Origins, func(o client.Origin) bool { return o.Cluster == m.Cluster })
+		droppedFromOrigin := origin >= 0 && (replaced || !Lists(records.Origins[origin], m.Key))
 		switch {
 		case m.Key == "" || slices.ContainsFunc(records.Nodes, func(h client.Node) bool { return h.MachineKey == m.Key }):
-		case replaced && !m.Removed && m.Cluster == records.Identity.ID: // it has made a new key, and a restore may bring this one back
-		case m.Removed || m.Cluster == records.Identity.ID || origin >= 0 && (replaced || !Lists(records.Origins[origin], m.Key)):
+		case replaced && !m.Removed && m.Cluster == records.Identity.ID: // the machine has made a new key; the old key is not revoked, because a restore may bring it back
+		case m.Removed || m.Cluster == records.Identity.ID || droppedFromOrigin:
 			m.Removed = true
 			removed = append(removed, m)
-		default: // it is in a cluster that this machine has left, and may yet recover
+		default: // it is in a cluster that this machine has left, and that may still be recovered
 			list = append(list, m)
 		}
 	}
@@ -193,16 +196,18 @@ func HistoryOf(s *registry.Snapshot) split.History {
 	return h
 }
 
-func vouched(cluster string) []byte { return []byte("tandem: a backup of the cluster " + cluster) }
+func voucherText(cluster string) []byte { return []byte("tandem: a backup of the cluster " + cluster) }
 
 // Vouch returns the client.Origin.Voucher for a backup of a cluster.
-func (k *Keyring) Vouch(cluster string) []byte { return ed25519.Sign(k.private(), vouched(cluster)) }
+func (k *Keyring) Vouch(cluster string) []byte {
+	return ed25519.Sign(k.private(), voucherText(cluster))
+}
 
 // IsVouched reports whether a voucher for a cluster comes from this machine, or from one that it still trusts.
 func (k *Keyring) IsVouched(cluster string, voucher []byte) bool {
 	signed := func(key string) bool {
-		public, _ := hex.DecodeString(key) // a wrong one has the wrong length
-		return len(public) == ed25519.PublicKeySize && ed25519.Verify(public, vouched(cluster), voucher)
+		public, _ := hex.DecodeString(key) // a malformed key fails the check of its length
+		return len(public) == ed25519.PublicKeySize && ed25519.Verify(public, voucherText(cluster), voucher)
 	}
 	return signed(k.Public()) || slices.ContainsFunc(k.State().Machines, func(m Machine) bool { return !m.Removed && signed(m.Key) })
 }

@@ -45,7 +45,7 @@ func KeyOf(s *tls.ConnectionState) string {
 	return hex.EncodeToString(key)
 }
 
-// Post asks a server, if the machine at its address has its key. A refusal is a client.Failure.
+// Post sends a request to a server, after checking that the machine at its address has its key. A refusal is a client.Failure.
 func (k *Keyring) Post(ctx context.Context, to client.Machine, route string, in, out any) error {
 	conf, err := k.TLS()
 	if err != nil {
@@ -73,7 +73,8 @@ func (k *Keyring) Post(ctx context.Context, to client.Machine, route string, in,
 	defer plain.Close()
 	defer context.AfterFunc(ctx, func() { plain.Close() })()
 	conn := tls.Client(plain, conf)
-	if req.Close = true; req.Write(conn) != nil {
+	req.Close = true
+	if req.Write(conn) != nil {
 		return errors.Join(errors.New(to.Name+" does not answer"), conn.Handshake())
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxAnswer)), req)

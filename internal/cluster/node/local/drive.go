@@ -20,7 +20,7 @@ import (
 // directory is merely empty, and a resynchronization would fill the file system that etcd depends on.
 // So a host remembers that the directory was a mount of its own, and writes no disk there while it is not.
 
-// ownDriveFile exists in STATE if disksDir has been seen on another mount than STATE.
+// ownDriveFile exists in STATE if DisksDir has been seen on another mount than STATE.
 const ownDriveFile = "disks.mounted"
 
 // hasOwnDrive reports whether the disks are on another mount than the state directory.
@@ -40,7 +40,7 @@ func hadOwnDrive(state string) bool {
 	return err == nil
 }
 
-// NoteDrive remembers that the disks have a drive of their own, if they have.
+// NoteDrive remembers that the disks have a drive of their own, if they have one now.
 func NoteDrive(state string) {
 	if !hadOwnDrive(state) && hasOwnDrive(state) {
 		_ = etcd.WriteFile(filepath.Join(state, ownDriveFile), nil, 0o600) // the next scan tries again

@@ -16,10 +16,10 @@ import (
 // them to reach etcd.
 const PeersFile = "links.json"
 
-// DoubtsFile is in STATE. It keeps cluster.Doubts, which matter most after this host has lost power.
-const DoubtsFile = "doubts.json"
+// DependentsFile is in STATE. It stores cluster.Dependents, which matter most after this host has lost power.
+const DependentsFile = "doubts.json"
 
-// OwnLedgerFile holds the targets of notifications, and what this host has told while it could not use etcd.
+// OwnLedgerFile holds the targets of notifications, and the notifications that this host has sent while it could not use etcd.
 const OwnLedgerFile = "notifications.json"
 
 // DumpFile holds a server's copy of the records, for when etcd can't give them.
@@ -39,7 +39,7 @@ func (lh *Host) FinishLeaving() error {
 	if err := os.MkdirAll(filepath.Join(state, leftDir), 0o700); err != nil {
 		return err
 	}
-	for _, name := range []string{SettingsFile, PKIDir, EtcdDir, EtcdFile, GuardFile, DoubtsFile, PeersFile, OwnLedgerFile, DumpFile} {
+	for _, name := range []string{SettingsFile, PKIDir, EtcdDir, EtcdFile, GuardFile, DependentsFile, PeersFile, OwnLedgerFile, DumpFile} {
 		from, to := filepath.Join(state, name), filepath.Join(state, leftDir, filepath.Base(name))
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue

@@ -42,11 +42,12 @@ func (lh *Host) AwaitPorts(ctx context.Context, s *Settings, own ...string) erro
 	return nil
 }
 
+// Lacks returns ErrNoAddress for an address, with a list of the addresses that this host has.
 func Lacks(address string) error {
 	return fmt.Errorf("%s %w, which has %s", address, ErrNoAddress, strings.Join(addresses(), ", "))
 }
 
-// addresses are those of this host that others may reach, or the loopback ones.
+// addresses lists this host's addresses that other hosts may reach, or else its loopback addresses.
 func addresses() (list []string) {
 	all, _ := net.InterfaceAddrs()
 	var loop []string

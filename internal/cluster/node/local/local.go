@@ -41,11 +41,11 @@ func (lh *Host) LinkAddresses(set *Settings) paths.Host {
 
 const (
 	CAKeyFile   = "ca.key"
-	NextKeyFile = "next.key"  // of a CA that nobody has heard of yet
-	KeptFile    = "next.json" // see keep
-	// MostVouched is how many CAs a silent host may miss.
+	NextKeyFile = "next.key"  // of a new CA that is not in the records yet
+	KeptFile    = "next.json" // a new key and certificate, until they are written to their own files
+	// MostVouched is how many rotations of the CA a silent host may miss.
 	MostVouched = 8
-	// DefaultCertificateLife is how long a host's certificate is good.
+	// DefaultCertificateLife is how long a host's certificate is valid.
 	DefaultCertificateLife = 90 * 24 * time.Hour
 )
 
@@ -68,7 +68,7 @@ func (lh *Host) Later(ctx context.Context, job func(context.Context)) error {
 	}
 }
 
-// StartWork has the work done that Later queues, until ctx ends.
+// StartWork runs the jobs that Later queues, until ctx ends.
 func (lh *Host) StartWork(ctx context.Context) {
 	lh.work.Store(&ctx)
 	lh.Go(func() {
@@ -85,10 +85,10 @@ func (lh *Host) StartWork(ctx context.Context) {
 
 // Options say how a node runs.
 type Options struct {
-	State      string // folder that outlives the boot
-	Run        string // folder that does not
+	State      string // directory that survives a reboot
+	Run        string // directory that does not
 	Executable string // the tandem binary, for replicas
-	Images     string // folder of the images that VMs name without a slash
+	Images     string // directory of the images that VMs name without a slash
 	Witness    bool   // an etcd member only
 	Metrics    string // HOST:PORT for Prometheus; empty: none
 	API        string // HOST:PORT of the API and the dashboard, with TLS; empty: the socket only
@@ -96,17 +96,17 @@ type Options struct {
 	APIKey     string
 	Memory     int64    // bytes offered to VMs
 	CPUs       int      // likewise; 0: all
-	User       string   // that replicas run as, if the daemon is root's; empty: its own
+	User       string   // that replicas run as if the daemon runs as root; empty: the daemon's own
 	NeedUser   bool     // the user must exist
 	Confine    string   // of replicas: auto, on or off
-	Versions   []uint32 // of machines that copies here can run, the newest last
+	Versions   []uint32 // the machine versions that copies here can run, the newest last
 	Guests     []string // architectures of guests whose code this host translates
 	CPUModel   string   // that its KVM provides; empty if it has none
 	ScalesTSC  bool
 	Program    string // version of this program
 	// CertificateLife is of this host's certificates, and of those that it makes for others.
 	CertificateLife time.Duration // default: DefaultCertificateLife
-	// Calm is how long a new CA waits for members of etcd that are off.
+	// Calm is how long a rotation of the CA waits for members of etcd that are off.
 	Calm time.Duration // default: a minute
 	LAN  uplink.Config // how bridges are checked
 	// NoTestFrames keeps the copies on this host from sending test frames through their taps.
@@ -150,7 +150,7 @@ func (lh *Host) UseAccount() (err error) {
 	return lh.Account.folders(lh.State, lh.Run)
 }
 
-// NewHost returns a Host and makes its folders.
+// NewHost returns a Host and makes its directories.
 func NewHost(opt Options) (*Host, error) {
 	for _, dir := range []string{opt.State, filepath.Join(opt.State, "console"), filepath.Join(opt.State, SnapshotsDir), filepath.Join(opt.State, DisksDir), filepath.Join(opt.State, arbiterDir), filepath.Join(opt.State, guardDir),
 		opt.Run, filepath.Join(opt.Run, "vms"), filepath.Join(opt.Run, NotesDir), filepath.Join(opt.Run, keysDir)} {
@@ -169,7 +169,7 @@ func NewHost(opt Options) (*Host, error) {
 	return &Host{Options: opt, HostBoot: hostBoot, jobs: make(chan func(context.Context)), Boot: bootID() + "." + fmt.Sprint(time.Now().UnixNano())}, nil
 }
 
-// Kick makes the controller of the replicas look at them and at the records now.
+// Kick makes the controller of the replicas poll them and read the records now.
 func (lh *Host) Kick() {
 	lh.changed.Store(true)
 	lh.Kicks.Raise()

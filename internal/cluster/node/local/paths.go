@@ -86,8 +86,8 @@ func UsedBytes(info fs.FileInfo) uint64 { return uint64(info.Sys().(*syscall.Sta
 // NotesDir is where the daemon keeps what it knows of processes, in RUN.
 const NotesDir = "notes"
 
-// Predates reports whether a file was last written before a VM was created. A new VM may have the name of
-// a deleted one, and must not inherit its past. That is not left to the deletion, which a host may miss.
+// Predates reports whether a file was last written before a VM was created. A new VM may have the name of a deleted one, and must
+// not inherit its files. The deletion can't be relied on to remove them, because a host may miss it.
 func Predates(path string, v client.VM) bool {
 	st, err := os.Lstat(path)
 	return err == nil && st.ModTime().Before(v.Made)

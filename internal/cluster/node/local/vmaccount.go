@@ -55,15 +55,15 @@ func (a *Account) Take(path string) error {
 	}
 	files, err := fs.ReadDir(dir.FS(), ".")
 	for _, file := range files {
-		if st, gone := dir.Lstat(file.Name()); gone == nil && ownerID(st) != 0 && ownerID(st) != a.Uid {
+		if st, statErr := dir.Lstat(file.Name()); statErr == nil && ownerID(st) != 0 && ownerID(st) != a.Uid {
 			err = errors.Join(err, dir.Lchown(file.Name(), int(a.Uid), int(a.Gid)))
 		}
 	}
 	return err
 }
 
-// TakeDisks is Take for a VM's replicated disks. It also takes root's files, because root owns those that it has copied to
-// a new drive. A file that has a second name may be anything of root's, so the operator has to hand that over.
+// TakeDisks is Take for a VM's replicated disks. It also takes root's files, because an operator who copies the disks to a new
+// drive leaves them owned by root. It refuses a file with a second hard link, because that could be any file of root's.
 func (a *Account) TakeDisks(path string) error {
 	if err := a.Take(path); err != nil || a == nil {
 		return err

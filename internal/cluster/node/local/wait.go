@@ -14,6 +14,7 @@ import (
 // Last returns at most the last n items of a list.
 func Last[T any](list []T, n int) []T { return list[max(0, len(list)-n):] }
 
+// Every calls do at each multiple of a period, until ctx ends.
 func Every(ctx context.Context, period time.Duration, do func()) {
 	for {
 		select {
@@ -26,10 +27,10 @@ func Every(ctx context.Context, period time.Duration, do func()) {
 }
 
 // RetryWhile repeats f while it fails with a temporary error, until ctx ends.
-func RetryWhile(ctx context.Context, passes func(error) bool, f func() error) error {
+func RetryWhile(ctx context.Context, isTemporary func(error) bool, f func() error) error {
 	for {
 		err := f()
-		if err == nil || !passes(err) {
+		if err == nil || !isTemporary(err) {
 			return err
 		}
 		select {

@@ -41,7 +41,7 @@ func NewAdmitter(lh *local.Host, rc *records.Records, ps *peers.Peers, keys *Key
 	return &Admitter{local: lh, records: rc, peers: ps, keys: keys, keyring: ring, servePeers: servePeers}
 }
 
-// NewToken lets hosts join for a day.
+// NewToken returns a join token, which is valid for a day.
 func (ad *Admitter) NewToken(ctx context.Context) (string, error) {
 	c, err := ad.records.Connected()
 	if err != nil {
@@ -63,8 +63,8 @@ func (ad *Admitter) NewToken(ctx context.Context) (string, error) {
 	return t.String(), c.PutToken(ctx, hashOf(t.Secret), client.TokenLife)
 }
 
-// joinTLS presents this host's newest certificate and its CA. It asks for the client's certificate, by whose key a member is
-// recognized. A machine that asks for this one's own key gets that instead.
+// joinTLS presents this host's newest certificate and its CA. It asks for the client's certificate, because a member is
+// recognized by that certificate's key. A client that asks for keyring.ServerName is shown this host's machine key instead.
 func (ad *Admitter) joinTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	if hello.ServerName == keyring.ServerName {
 		return ad.keyring.TLS()
@@ -112,8 +112,8 @@ func (ad *Admitter) ServeJoins(ctx context.Context, addr string, serveMachines f
 	context.AfterFunc(ctx, func() { srv.Close() })
 }
 
-// admitTime is how long a host that asks to join waits for etcd. It is shorter than askTime,
-// so that the host learns why.
+// admitTime is how long an admission waits for etcd. It is shorter than askTime, so that the joining host gets the reason for a
+// failure before its own request times out.
 const admitTime = askTime - 5*time.Second
 
 func (ad *Admitter) admit(w http.ResponseWriter, r *http.Request) {
@@ -184,7 +184,7 @@ func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admiss
 		return a, err
 	}
 	if len(list)-len(records.Voters(list)) >= etcd.MaxLearners && len(records.Voters(list)) >= fewVoters {
-		return a, nil // spares enough: it follows etcd without a member of its own
+		return a, nil // there are enough spares, so the new host uses etcd without a member of its own
 	}
 	for _, m := range list {
 		if _, is := s.Node(m.Name); is && m.Peer == q.Peer {

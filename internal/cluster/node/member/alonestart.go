@@ -9,7 +9,7 @@ import (
 )
 
 // catchUpUnlessAlone is Keys.catchUp, unless this server is about to continue alone. The other machines are then known to be off,
-// and clients would wait for as long as it asks them.
+// and asking them would only prolong the outage.
 func (mb *Member) catchUpUnlessAlone(ctx context.Context, set *local.Settings) (told bool, _ error) {
 	mb.survivor.mu.Lock()
 	alone := mb.survivor.order != nil

@@ -30,12 +30,13 @@ func (ro *Rotation) certificateInfos(s *registry.Snapshot) ([]client.Certificate
 		return nil, fmt.Errorf("the cluster's CA: %w", err)
 	}
 	ca := client.CertificateInfo{Until: cas[0].NotAfter.UTC(), State: "good"}
-	if ca.Under = len(cas) > 1; ca.Under {
+	ca.Under = len(cas) > 1
+	if ca.Under {
 		ca.State = "new; the previous CA is trusted until all hosts have new certificates"
 	}
 	list := []client.CertificateInfo{ca}
 	issuer, _ := certs.Fingerprint(s.Trust.CA)
-	heard := ro.records.Behind(s, func(client.Certificate) bool { return true })
+	heard := ro.records.UpHostsWhere(s, func(client.Certificate) bool { return true })
 	for _, h := range s.Nodes {
 		i := client.CertificateInfo{Name: h.Name, Until: time.Unix(h.Certificate.Until, 0).UTC(), State: "good"}
 		switch {

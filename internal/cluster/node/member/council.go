@@ -183,7 +183,7 @@ func (mb *Member) preside(ctx context.Context, c *etcd.Client, b *bench, seats [
 	if promote.ID == 0 && remove.ID == 0 {
 		var resign seat
 		if promote, resign = pairCouncil(seats, mb.records.Newest()); resign.ID != 0 {
-			mb.takeVote(ctx, c, server, seats, resign)
+			mb.removeVoter(ctx, c, server, seats, resign)
 			return
 		}
 	}

@@ -10,7 +10,8 @@ import (
 	"tandem/internal/cluster/node/records"
 )
 
-// chooseEndpoints points the daemon's client at members that work: those that are heard, or with retest, those that answer a read.
+// chooseEndpoints points the daemon's client at the members of etcd that work. Those are the members that are heard or, if retest
+// is set, the members that answer a read.
 func (mb *Member) chooseEndpoints(ctx context.Context, c *etcd.Client, h *etcd.Hearing, members []etcd.Member, heard map[uint64]bool, retest bool) {
 	works := heard
 	if retest {
@@ -23,9 +24,9 @@ func (mb *Member) chooseEndpoints(ctx context.Context, c *etcd.Client, h *etcd.H
 	}
 }
 
-// endpoints returns where the daemon sends its requests. A request to a host that has just died is lost, so it asks
-// only this host's own member, if that is a voter that works. Otherwise it asks the voters that work, and
-// if none does, all known addresses except those of stuck members.
+// endpoints returns where the daemon sends its requests. A request to a host that has just died is lost, so the daemon prefers
+// this host's own member, if that is a voter that works. Otherwise it uses the other voters that work. If no voter works, it uses
+// all known addresses except those of stuck members.
 func endpoints(self string, members []etcd.Member, works, stuck map[uint64]bool, known []string) []string {
 	var others, avoided []string
 	for _, m := range records.Voters(members) {

@@ -23,15 +23,15 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// Keys keeps this host's certificate and keys.
+// Keys manages this host's certificate and keys.
 type Keys struct {
 	local   *local.Host
 	records *records.Records
 	peers   *peers.Peers
 	keyring *keyring.Keyring
 
-	renewing sync.Mutex // one goroutine at a time replaces our certificate and its key
-	sharing  sync.Mutex // one at a time writes the copies for replicas
+	renewing sync.Mutex // is held while this host's certificate and its key are replaced
+	sharing  sync.Mutex // is held while the files for the replicas are written
 }
 
 // NewKeys connects a Keys to the parts that it uses.
@@ -45,7 +45,7 @@ func (ks *Keys) authority(t registry.Trust) (*certs.CA, error) {
 	if err != nil {
 		return nil, err
 	}
-	beside, _ := os.ReadFile(ks.local.PKI("ca.pem")) // where a key may stand without its certificate
+	beside, _ := os.ReadFile(ks.local.PKI("ca.pem")) // a key file may lack its certificate, which is then in this file
 	for _, name := range []string{local.CAKeyFile, local.NextKeyFile} {
 		b, err := os.ReadFile(ks.local.PKI(name))
 		if err != nil {
@@ -138,11 +138,14 @@ func (ks *Keys) Trust(context.Context) (registry.Trust, error) {
 	return ks.records.Newest().Trust, nil
 }
 
-// isCurrent reports whether the certificate is from the issuing CA, and is valid now and for a while. One that is not valid
-// yet was issued while a clock was ahead.
+// isCurrent reports whether the certificate is from the issuing CA, is valid now, and has more than a third of its life left. A
+// certificate that is not valid yet was issued while a clock was ahead.
 func (ks *Keys) isCurrent(i peers.Identity, t registry.Trust) bool {
 	cas, err := certs.Parse(t.CA)
-	return err == nil && i.Leaf.CheckSignatureFrom(cas[0]) == nil && !time.Now().Before(i.Leaf.NotBefore) && time.Until(i.Leaf.NotAfter) > ks.local.CertificateLife/3
+	if err != nil || i.Leaf.CheckSignatureFrom(cas[0]) != nil {
+		return false
+	}
+	return time.Until(i.Leaf.NotAfter) > ks.local.CertificateLife/3 && !time.Now().Before(i.Leaf.NotBefore)
 }
 
 // pendingKeys is written before the separate files, so that a crash cannot leave a certificate without its key.
@@ -177,7 +180,7 @@ func (ks *Keys) save(s *local.Settings, a admission, key []byte) error {
 	if err := ks.local.AddSealKeys(a.SealKeys); err != nil {
 		return err
 	}
-	// Handshakes fail between the writes of a key and its certificate, and are tried again.
+	// A TLS handshake fails between the write of a key and the write of its certificate. The caller of the handshake tries again.
 	files := []struct {
 		name string
 		data []byte

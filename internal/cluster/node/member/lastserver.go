@@ -28,50 +28,61 @@ import (
 	"tandem/internal/host/control"
 )
 
-// A server that has lost etcd's majority continues alone once an operator confirms that the other machines are off, or a
-// fence device does. It becomes the only voter, and the copies that wait for a claim get it. This begins a new history,
-// which the others join when they return (package split).
+// This file lets a server that has lost etcd's quorum continue alone. The server becomes the only voter, so the copies that wait
+// for a claim get their answer. This begins a new history, which the other machines join when they return (package split).
 //
-// Its records may lack what the others did last. So its idle disks count as stale until the others have compared theirs.
+// The rule has three parts:
+//
+//  1. A server continues alone only if no other server can be running its VMs. An operator confirms that (assess.go), or a fence
+//     device does, or the voters have lost their logs, or the other server's claims would need this server's vote (forkCause).
+//  2. Before it becomes the only voter, the server distrusts each copy of a disk that no replica is using, unless the
+//     other server cannot have run that VM (distrustIdleDisks).
+//  3. Before its daemon connects to the new etcd, it records a registry.Fork for each VM with replicated disks (beginHistory).
+//
+// Part 1 prevents a split brain. Parts 2 and 3 prevent a silent loss of data, although this server's records may lack the latest
+// claims: by 2, no VM boots from a disk that may be stale unless an operator accepts that, and by 3, a returning server sets a
+// newer copy aside instead of overwriting it. All this assumes that a machine which was confirmed to be off really is off.
 
 const (
-	// confirmationLife is how long an operator's word counts while other machines are still to be confirmed.
+	// confirmationLife is how long an operator's confirmation counts while other machines are still to be confirmed.
 	confirmationLife = 10 * time.Minute
 	// aloneTime bounds the restart of the member.
 	aloneTime = time.Minute
 )
 
-// cause says why a history begins.
-type cause uint8
+// forkCause says why a new history begins.
+type forkCause uint8
 
 const (
-	byOperator cause = iota // or by a fence device
-	byItself                // the other voters have lost their logs
-	onDemand                // one of two servers needs to stop or start a VM that the other can't be running
+	byOperator forkCause = iota // an operator or a fence device has confirmed that the others are off
+	byItself                    // the other voters have lost their logs
+	onDemand                    // one of two servers needs to stop or start a VM that the other can't be running
 )
 
-// survivor passes an operator's decision to the goroutine that starts this host's member.
+// survivor holds this host's member of etcd, and the confirmations and orders with which the host continues alone. It passes an
+// order from the request that gives it to the goroutine that starts the member.
 type survivor struct {
-	asking    sync.Mutex           // one request at a time
-	confirmed map[string]time.Time // by machine; guarded by asking
-	accepted  map[string]time.Time // the same for a cluster with a quorum, which only CheckDead uses
+	requestMu sync.Mutex           // is held during a request to continue alone
+	confirmed map[string]time.Time // by machine: when it was confirmed to be off; guarded by requestMu
+	accepted  map[string]time.Time // by machine: when the risk was accepted in a cluster with a quorum; guarded by requestMu
 	unused    sync.Map             // by VM: the epoch and owner of a reservation that a fenced server has not used
 	attempts  sync.Map             // by VM: the claim that a copy was waiting for at the last fork
 
 	mu     sync.Mutex
-	member etcd.Embedded // the latest, which may still be waiting for a quorum
-	since  time.Time     // when that was started
-	order  *aloneOrder   // that no start has taken yet
+	member etcd.Embedded // the one that was started last; it may still be waiting for a quorum
+	since  time.Time     // when member was started
+	order  *aloneOrder   // nil unless an order is waiting for the next start
 }
 
+// aloneOrder asks for the member to be restarted as etcd's only voter.
 type aloneOrder struct {
 	off      []string
-	cause    cause
+	cause    forkCause
 	fromDump bool // the member has no vote or no log, so a new one replaces it
 	done     chan error
 }
 
-// started notes a member that has just been started.
+// started notes a member that has just been started. If an order has come meanwhile, it stops the member again.
 func (s *survivor) started(member etcd.Embedded) {
 	s.mu.Lock()
 	s.member, s.since = member, time.Now()
@@ -156,8 +167,8 @@ func (s *survivor) confirm(names []string, now time.Time) (off []string) {
 
 // withdraw ends the confirmations for machines that have been heard since.
 func (s *survivor) withdraw(heard []string) {
-	if s.asking.TryLock() { // otherwise that request hears them too
-		defer s.asking.Unlock()
+	if s.requestMu.TryLock() { // otherwise a request is under way, which polls the machines itself
+		defer s.requestMu.Unlock()
 		maps.DeleteFunc(s.confirmed, func(name string, _ time.Time) bool { return slices.Contains(heard, name) })
 	}
 }
@@ -165,8 +176,8 @@ func (s *survivor) withdraw(heard []string) {
 // ContinueAlone lets this server continue without a quorum, once an operator has confirmed that the other machines are off.
 func (mb *Member) ContinueAlone(ctx context.Context, q client.ContinueRequest) (client.Continued, error) {
 	s := &mb.survivor
-	s.asking.Lock()
-	defer s.asking.Unlock()
+	s.requestMu.Lock()
+	defer s.requestMu.Unlock()
 	p, err := mb.assess(ctx, q.Off)
 	if err != nil {
 		s.confirmed = nil
@@ -182,7 +193,7 @@ func (mb *Member) ContinueAlone(ctx context.Context, q client.ContinueRequest) (
 				s.accepted[name] = time.Now()
 			}
 		}
-		return client.Continued{Quorum: true}, mb.overtake(ctx, q.AcceptRisk)
+		return client.Continued{Quorum: true}, mb.forkDespiteQuorum(ctx, q.AcceptRisk)
 	}
 	off := s.confirm(q.Off, time.Now())
 	if len(p.Unconfirmed) > 0 {
@@ -192,7 +203,7 @@ func (mb *Member) ContinueAlone(ctx context.Context, q client.ContinueRequest) (
 	if err := mb.becomeOnlyVoter(off, byOperator); err != nil {
 		return client.Continued{}, err
 	}
-	return client.Continued{Stale: mb.doubtedCopies(mb.awaitOwnReport(ctx))}, nil
+	return client.Continued{Stale: mb.distrustedCopies(mb.awaitOwnReport(ctx))}, nil
 }
 
 // awaitOwnReport returns the records once this server is up in them, which the operator's next command needs.
@@ -201,14 +212,15 @@ func (mb *Member) awaitOwnReport(ctx context.Context) *registry.Snapshot {
 	return mb.records.Last()
 }
 
-// overtake begins a history on a server that has a quorum, but has heard from a witness that another server has gone on without it.
-func (mb *Member) overtake(ctx context.Context, accepted bool) error {
+// forkDespiteQuorum begins a new history on a server that has a quorum, but has heard from a witness that another server has
+// continued without it.
+func (mb *Member) forkDespiteQuorum(ctx context.Context, accepted bool) error {
 	if !accepted || mb.records.Split().Behind == "" {
 		return nil
 	}
 	c, err := mb.records.Connected()
 	if err == nil {
-		err = mb.local.OnDrive(func() error { return mb.doubtIdleDisks(byOperator) })
+		err = mb.local.OnDrive(func() error { return mb.distrustIdleDisks(byOperator) })
 	}
 	if err != nil {
 		return err
@@ -216,8 +228,9 @@ func (mb *Member) overtake(ctx context.Context, accepted bool) error {
 	return mb.beginHistory(ctx, c, byOperator)
 }
 
-// BranchOff begins a history if this server is the only voter. It is for an operator who continues from records that were
-// put back. Their quorum proves nothing, because another server may have become the only voter later in the same history.
+// BranchOff begins a new history if this server is the only voter. It is called when an operator continues from records that were
+// restored from a backup. The quorum of an only voter proves nothing, because another server may have become the only voter later
+// in the same history.
 func (mb *Member) BranchOff(ctx context.Context) error {
 	if self := mb.standing(); !self.IsOnlyVoter() {
 		return nil
@@ -230,14 +243,15 @@ func (mb *Member) BranchOff(ctx context.Context) error {
 }
 
 // newOrder prepares this host for becoming the only voter.
-func (mb *Member) newOrder(off []string, why cause) (*aloneOrder, error) {
+func (mb *Member) newOrder(off []string, why forkCause) (*aloneOrder, error) {
 	self := mb.standing()
 	order := &aloneOrder{off: off, cause: why, done: make(chan error, 1)}
 	order.fromDump = !slices.ContainsFunc(self.Voters(), func(s split.Seat) bool { return s.ID == self.Member })
-	if _, err := mb.saveDump(); order.fromDump && (err != nil || mb.loadDump() == nil) {
+	_, err := mb.saveDump()
+	if order.fromDump && (err != nil || mb.loadDump() == nil) {
 		return nil, cmp.Or(err, errNoRecords)
 	}
-	if err := mb.local.OnDrive(func() error { return mb.doubtIdleDisks(why) }); err != nil {
+	if err := mb.local.OnDrive(func() error { return mb.distrustIdleDisks(why) }); err != nil {
 		return nil, api.Refuse("this host can't continue alone, because it can't mark the disks that may be old: %v", err)
 	}
 	return order, nil
@@ -246,7 +260,7 @@ func (mb *Member) newOrder(off []string, why cause) (*aloneOrder, error) {
 var errNoRecords = api.Refuse("this host has never received the cluster's records: bring another server back, or run 'tandem cluster leave --yes', " +
 	"tandem cluster init and tandem cluster recover here")
 
-func (mb *Member) becomeOnlyVoter(off []string, why cause) error {
+func (mb *Member) becomeOnlyVoter(off []string, why forkCause) error {
 	order, err := mb.newOrder(off, why)
 	if err != nil {
 		return err
@@ -254,29 +268,34 @@ func (mb *Member) becomeOnlyVoter(off []string, why cause) error {
 	return mb.survivor.restartAlone(order)
 }
 
-// succeedVoters carries out split.Continue while the member runs.
-func (mb *Member) succeedVoters() error {
-	if !mb.survivor.asking.TryLock() { // an operator is at it
+// replaceLostVoters carries out split.Continue while the member runs.
+func (mb *Member) replaceLostVoters() error {
+	if !mb.survivor.requestMu.TryLock() { // an operator's request is under way
 		return nil
 	}
-	defer mb.survivor.asking.Unlock()
+	defer mb.survivor.requestMu.Unlock()
 	return mb.becomeOnlyVoter(nil, byItself)
 }
 
-// TakeOverRecords makes one of two servers the only voter, so that a VM can be stopped or started while the other is lost.
-// It does nothing unless this server has the VM's claim, and has been up since it last saw that. The other server can't
-// claim anything without this one's vote, so it can't be running the VM. It is not declared dead, and its own VMs wait for it.
+// TakeOverRecords makes one of two servers the only voter, so that a VM can be stopped or started while the other server is lost.
+// It does nothing unless this server has the VM's claim, and has been up since it last read that claim. The other server can't
+// claim anything without this server's vote, so it can't be running the VM. The other server is not declared dead, and its own
+// VMs wait for its return.
 func (mb *Member) TakeOverRecords(ctx context.Context, vm string) error {
-	mb.survivor.asking.Lock()
-	defer mb.survivor.asking.Unlock()
+	mb.survivor.requestMu.Lock()
+	defer mb.survivor.requestMu.Unlock()
 	s, self := mb.records.Last(), mb.records.Self()
 	p, _ := mb.table.ReplicaOf(vm)
 	wasUp := mb.records.Seen() != nil || p.Token == s.Claims[vm].Owner
-	if len(s.Nodes) != 2 || len(s.Servers()) != 2 || s.Claims[vm].Node != self || !wasUp || mb.hasQuorum(ctx) {
+	isPair := len(s.Nodes) == 2 && len(s.Servers()) == 2
+	hasClaim := s.Claims[vm].Node == self && wasUp
+	if !isPair || !hasClaim || mb.hasQuorum(ctx) {
 		return nil
 	}
-	members := mb.hearMembers(ctx, nil, "")
-	if verdict, _ := cluster.MayContinue(self, members); verdict != cluster.AloneUnconfirmed || slices.ContainsFunc(members, func(m cluster.Member) bool { return !m.Votes }) {
+	members := mb.pollMembers(ctx, nil, "")
+	verdict, _ := cluster.MayContinue(self, members)
+	allVote := !slices.ContainsFunc(members, func(m cluster.Member) bool { return !m.Votes })
+	if verdict != cluster.AloneUnconfirmed || !allVote {
 		return nil
 	}
 	if err := mb.becomeOnlyVoter(nil, onDemand); err != nil {
@@ -288,15 +307,15 @@ func (mb *Member) TakeOverRecords(ctx context.Context, vm string) error {
 
 // ContinueWithout is ContinueAlone for one of two servers that has fenced the other. A silent witness needs no proof, because it runs no VMs.
 func (mb *Member) ContinueWithout(ctx context.Context, fenced string) error {
-	mb.survivor.asking.Lock()
-	defer mb.survivor.asking.Unlock()
+	mb.survivor.requestMu.Lock()
+	defer mb.survivor.requestMu.Unlock()
 	off, s := []string{fenced}, mb.records.Last()
 	for _, vm := range s.ReservedBy(fenced) {
 		if p, runs := mb.table.ReplicaOf(vm); runs && p.Status.State == control.Claiming {
 			mb.survivor.unused.Store(vm, registry.Claim{Epoch: s.Claims[vm].Epoch, Owner: s.Claims[vm].Owner})
 		}
 	}
-	switch verdict, names := cluster.MayContinue(mb.records.Self(), mb.hearMembers(ctx, off, fenced)); verdict {
+	switch verdict, names := cluster.MayContinue(mb.records.Self(), mb.pollMembers(ctx, off, fenced)); verdict {
 	case cluster.AloneAllowed, cluster.AloneUnconfirmed:
 		return mb.becomeOnlyVoter(off, byOperator)
 	case cluster.AloneNeedless:
@@ -310,24 +329,25 @@ func (mb *Member) ContinueWithout(ctx context.Context, fenced string) error {
 	}
 }
 
-// doubtIdleDisks makes this host's copies stale unless a replica is using them. This host may have been away
-// while the others ran the VM, and its records can't tell.
-func (mb *Member) doubtIdleDisks(why cause) error {
+// distrustIdleDisks marks this host's copies of disks as possibly stale, unless a replica is using them. This host may have been
+// away while another server ran the VM, and its records can't tell.
+func (mb *Member) distrustIdleDisks(why forkCause) error {
 	if err := local.CheckDriveMounted(mb.local.State); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(filepath.Join(mb.local.State, local.DisksDir))
 	for _, e := range entries {
 		isOurs := why == onDemand && mb.records.Last().Claims[e.Name()].Node == mb.records.Self()
-		if e.IsDir() && etcd.ValidName(e.Name()) && !mb.table.HasReplica(e.Name()) && !isOurs {
+		isIdle := e.IsDir() && etcd.ValidName(e.Name()) && !mb.table.HasReplica(e.Name())
+		if isIdle && !isOurs {
 			err = errors.Join(err, mb.local.DiskDir(e.Name()).Doubt())
 		}
 	}
 	return err
 }
 
-// doubtedCopies lists the VMs that doubtIdleDisks keeps from starting.
-func (mb *Member) doubtedCopies(s *registry.Snapshot) (list []client.StaleCopy) {
+// distrustedCopies lists the VMs that distrustIdleDisks keeps from starting.
+func (mb *Member) distrustedCopies(s *registry.Snapshot) (list []client.StaleCopy) {
 	for _, v := range s.VMs {
 		dir, c := mb.local.DiskDir(v.Name), client.StaleCopy{VM: v.Name, Host: mb.records.Self()}
 		if len(dir.DoubtedMark().Current) == 0 || len(specs.ReplicatedDisks(v.Spec)) == 0 {
@@ -344,8 +364,9 @@ func (mb *Member) doubtedCopies(s *registry.Snapshot) (list []client.StaleCopy) 
 	return list
 }
 
-// beginHistory accepts records that may lack the latest claims, and notes that for each VM with replicated disks.
-func (mb *Member) beginHistory(ctx context.Context, c *etcd.Client, why cause) error {
+// beginHistory begins a new history from records that may lack the latest claims. It records a registry.Fork for each VM with
+// replicated disks.
+func (mb *Member) beginHistory(ctx context.Context, c *etcd.Client, why forkCause) error {
 	latest := mb.latestHistory()
 	decided := latest.Decided
 	if why == byOperator {
@@ -369,8 +390,8 @@ func (mb *Member) beginHistory(ctx context.Context, c *etcd.Client, why cause) e
 	})
 }
 
-// SurvivingClaims returns the claims for a VM's registry.Fork. They include the attempt of a copy that waits here: it has either
-// written nothing, or has become the surviving data itself.
+// SurvivingClaims returns the claims for a VM's registry.Fork. They include the claim that a copy on this host is waiting for,
+// because that copy has either written nothing, or its disks have become the surviving data.
 func (mb *Member) SurvivingClaims(vm string, cl registry.Claim) []registry.Claim {
 	if p, runs := mb.table.ReplicaOf(vm); runs && p.Status.State == control.Claiming && p.Token != cl.Owner {
 		mb.survivor.attempts.Store(vm, registry.Claim{Epoch: cl.Epoch + 1, Owner: p.Token})
@@ -383,9 +404,9 @@ func (mb *Member) SurvivingClaims(vm string, cl registry.Claim) []registry.Claim
 	return claims
 }
 
-// survivingClaim returns the first claim for a VM's registry.Fork. That is one of the next epoch if the lost server can't have won
-// that epoch, so that a copy there which has only tried is not set aside. It can't if the primary runs here with the
-// tie-breaker, or if it was fenced while it was bound by a promise.
+// survivingClaim returns the first claim for a VM's registry.Fork. If the lost server can't have won the next epoch, the claim
+// has that epoch, so that the disks of a copy which has only tried to claim it are not set aside. The lost server can't have won
+// if the primary runs here with the tie-breaker, or if that server was fenced while it was bound by a promise.
 func (mb *Member) survivingClaim(vm string, cl registry.Claim) registry.Claim {
 	if p, runs := mb.table.ReplicaOf(vm); runs && cl.Reserved && p.Token == cl.Owner {
 		return cl.Alone()
@@ -396,7 +417,7 @@ func (mb *Member) survivingClaim(vm string, cl registry.Claim) registry.Claim {
 	return cl
 }
 
-// fillingFile is in STATE while a new member is being filled from the dump.
+// fillingFile exists in STATE while a new member is being filled from the dump.
 const fillingFile = "etcd.filling"
 
 // discardUnfilled removes a member that a crash has left half filled.
@@ -414,9 +435,9 @@ func (mb *Member) discardUnfilled() error {
 func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *aloneOrder) (server etcd.Embedded, err error) {
 	defer func() { order.done <- err }()
 	mb.local.Log.Warn("continuing as etcd's only voter", "off", order.off)
-	mb.lookout.forking.Lock()
-	defer mb.lookout.forking.Unlock()
-	mb.lookout.take()
+	mb.rollCalls.forkMu.Lock()
+	defer mb.rollCalls.forkMu.Unlock()
+	mb.rollCalls.takePending()
 	mb.noteTrusted()
 	cfg := set.ServerConfig(mb.local.State)
 	cfg.Alone, cfg.Metered, cfg.Started = !order.fromDump, mb.isMetered(), mb.survivor.started
@@ -439,11 +460,11 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 	return server, nil
 }
 
-// recordAlone begins a new history, and records that servers are dead. It forgets the other members' addresses first,
-// because they may still form a quorum of the old history.
+// recordAlone begins a new history, and records that the servers which are off are dead. It first forgets the addresses of the
+// other members, because those members may still form a quorum in the old history.
 func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, order *aloneOrder) error {
 	set.Learn([]string{set.ClientURL()})
-	if err := errors.Join(set.Save(mb.local.State), mb.setOut(false), mb.noteSeats()); err != nil {
+	if err := errors.Join(set.Save(mb.local.State), mb.setRemoved(false), mb.noteSeats()); err != nil {
 		return err
 	}
 	c, err := mb.local.System.Etcd().Dial(set.EtcdConfig(mb.local.State))
@@ -453,9 +474,11 @@ func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, order *a
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, aloneTime/2)
 	defer cancel()
-	if d := mb.loadDump(); order.fromDump && d == nil {
-		return errNoRecords
-	} else if order.fromDump {
+	if order.fromDump {
+		d := mb.loadDump()
+		if d == nil {
+			return errNoRecords
+		}
 		if err := local.RetryWhile(ctx, records.Silent, func() error { return c.Fill(ctx, d) }); err != nil {
 			return err
 		}
@@ -472,7 +495,8 @@ func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, order *a
 	return errors.Join(mb.recordOwnCA(ctx, c), recordDead(ctx, c, order.off))
 }
 
-// endPartnersReport shows the other server as down at once. The restart of the member has renewed its lease.
+// endPartnersReport shows the other server as down at once. That is needed because the restart of etcd has renewed all leases,
+// including that server's.
 func (mb *Member) endPartnersReport(ctx context.Context, c *etcd.Client) error {
 	return local.RetryWhile(ctx, records.Silent, func() error {
 		s, err := c.Load(ctx)
@@ -486,7 +510,7 @@ func (mb *Member) endPartnersReport(ctx context.Context, c *etcd.Client) error {
 	})
 }
 
-// recordOwnCA makes this host's CA the cluster's, if the records name one whose key only the lost servers have.
+// recordOwnCA makes this host's CA the cluster's CA, if only the lost servers have the key of the CA in the records.
 func (mb *Member) recordOwnCA(ctx context.Context, c *etcd.Client) error {
 	return local.RetryWhile(ctx, func(err error) bool { return records.Silent(err) || errors.Is(err, etcd.ErrChanged) }, func() error {
 		s, err := c.Load(ctx)

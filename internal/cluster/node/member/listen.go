@@ -31,11 +31,12 @@ func (mb *Member) awaitAddress(ctx context.Context, s *local.Settings) error {
 		own = append(own, s.JoinAddr())
 	}
 	mb.mu.Unlock()
-	for said := ""; ; {
+	logged := ""
+	for {
 		err := mb.local.AwaitPorts(ctx, s, own...)
 		switch {
 		case err == nil:
-			return mb.setOut(mb.keyring.State().Out)
+			return mb.setRemoved(mb.keyring.State().Out)
 		case !errors.Is(err, local.ErrNoAddress):
 			return fmt.Errorf("%w: free this port, because the other hosts connect to it", err)
 		}
@@ -43,8 +44,8 @@ func (mb *Member) awaitAddress(ctx context.Context, s *local.Settings) error {
 			"changed permanently, run tandem cluster remove %s on another host, then 'tandem cluster leave --yes' here, and join again",
 			err, s.Name)
 		mb.records.SetObstacle(err)
-		if err.Error() != said {
-			said = err.Error()
+		if err.Error() != logged {
+			logged = err.Error()
 			mb.local.Log.Warn("this host can't take part in its cluster", "err", err)
 		}
 		select {

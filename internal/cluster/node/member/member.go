@@ -20,6 +20,12 @@ import (
 )
 
 // This file starts, replaces and removes this host's member of the embedded etcd.
+//
+// The rule: a member that has lost its log, or that the others no longer list, never votes under its old identity. It is added
+// again as a new member with no data (cluster.Returning). A host that has no log and knows of other machines waits for them,
+// instead of founding an empty cluster. Raft is safe as long as no member forgets what it has acknowledged, so this keeps claims
+// unique. It assumes that a log which is present is complete. A log that was restored from a backup is not, and the roll call has
+// to detect that (package split).
 
 // Rejoin lets this host take part in its cluster again, and completes a join that a crash has interrupted.
 func (mb *Member) Rejoin(ctx context.Context, set *local.Settings) error {
@@ -38,19 +44,20 @@ func (mb *Member) Rejoin(ctx context.Context, set *local.Settings) error {
 	return set.Save(mb.local.State)
 }
 
-// rosterTime is how long a first start is tried while the list of members changes: other hosts
-// may join at the same time.
+// rosterTime is how long the first start of a member is retried while the list of members changes, as it does when other hosts
+// join at the same time.
 const rosterTime = time.Minute
 
-// errWaits says that this host's member can't start before something changes on another machine.
-var errWaits = errors.New("this host's etcd member has no log, and no other machine has a quorum that could give it one")
+// errMustWait says that this host's member can't start before something changes on another machine.
+var errMustWait = errors.New("this host's etcd member has no log, and no other machine has a quorum that could give it one")
 
-// startMember starts this host's member of etcd. If that was removed meanwhile, a new one with no data replaces it.
+// startMember starts this host's member of etcd. If the member was removed meanwhile, a new member with no data replaces it.
 func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server etcd.Embedded, readded bool, err error) {
 	if err := mb.discardUnfilled(); err != nil {
 		return nil, false, err
 	}
-	for end, first := time.Now().Add(rosterTime), true; ; first = false {
+	end := time.Now().Add(rosterTime)
+	for first := true; ; first = false {
 		order := mb.survivor.take()
 		if order == nil {
 			order, err = mb.prepareStart(ctx, set, first)
@@ -59,10 +66,11 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 			server, err = mb.serveAlone(ctx, set, order)
 			return server, true, err
 		}
-		if again := false; err == nil {
-			again, err = mb.ensureMember(ctx, set, !first || mb.isBecoming())
-			if readded = readded || again; again {
-				end = time.Now().Add(rosterTime)
+		if err == nil {
+			var replaced bool
+			replaced, err = mb.ensureMember(ctx, set, !first || mb.isBecoming())
+			if replaced {
+				readded, end = true, time.Now().Add(rosterTime)
 			}
 		}
 		if err == nil {
@@ -76,7 +84,7 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 		switch {
 		case ctx.Err() != nil:
 			return server, readded, err
-		case errors.Is(err, errWaits), errors.Is(err, records.ErrRemoved) && !mb.isBecoming():
+		case errors.Is(err, errMustWait), errors.Is(err, records.ErrRemoved) && !mb.isBecoming():
 			pause, end = local.BeatEvery, time.Now().Add(rosterTime)
 		case !errors.Is(err, etcd.ErrOut) && (!errors.Is(err, etcd.ErrRoster) || time.Now().After(end)):
 			return server, readded, err
@@ -88,11 +96,13 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 	}
 }
 
-// prepareStart does what the other machines' answers call for. A member that has its log is first started without
-// asking, because claims may be waiting for it, and CallRoll asks then.
+// prepareStart makes a roll call, or takes the pending decision of one, and carries out its step. It returns an order if this
+// host must become the only voter. A member that has its log is first started without a roll call, because claims may be waiting
+// for its vote. CallRoll then asks while the member runs.
 func (mb *Member) prepareStart(ctx context.Context, set *local.Settings, first bool) (*aloneOrder, error) {
-	d := mb.lookout.take()
-	if d == nil && (mb.isBecoming() || first && etcd.Begun(mb.path(local.EtcdDir)) && !mb.keyring.State().Out) {
+	d := mb.rollCalls.takePending()
+	startsAtOnce := first && mb.HasLog() && !mb.keyring.State().Out
+	if d == nil && (mb.isBecoming() || startsAtOnce) {
 		return nil, nil
 	}
 	if d == nil {
@@ -113,16 +123,17 @@ func (mb *Member) prepareStart(ctx context.Context, set *local.Settings, first b
 	return nil, nil
 }
 
-// ensureMember replaces this host's member of etcd if it was removed or has lost its log. If no other host answers, a member
-// that has a log stays as it is. One that has none waits, or else the cluster's first host would found an empty cluster.
-func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, asked bool) (readded bool, err error) {
+// ensureMember replaces this host's member of etcd if it was removed or has lost its log. If no other host answers, a member that
+// has a log stays as it is. A member without a log must wait, because the cluster's first host would otherwise found an empty
+// cluster.
+func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, rollCallDone bool) (readded bool, err error) {
 	dir := filepath.Join(mb.local.State, local.EtcdDir)
 	if etcd.Begun(dir) {
 		learnAddresses(set, mb.survivor.members())
 	}
 	var unanswered error
-	if !etcd.Begun(dir) && !mb.isBecoming() && (set.Joins || len(mb.caller.Servers(mb.history())) > 0 || len(othersOf(set)) > 0) {
-		unanswered = errWaits
+	if !etcd.Begun(dir) && !mb.isBecoming() && mb.knowsOthers(set) {
+		unanswered = errMustWait
 	}
 	c, err := mb.others(set)
 	if c == nil {
@@ -140,9 +151,9 @@ func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, asked b
 	member := cluster.Returning{HasLog: etcd.Begun(dir), Failed: etcd.FailedToStart(dir), Known: known, Awaited: listed && !slices.ContainsFunc(list, ours)}
 	others := slices.DeleteFunc(records.Voters(list), ours)
 	switch {
-	case member.Replace() && member.HasLog && !asked:
+	case member.Replace() && member.HasLog && !rollCallDone:
 		return false, etcd.ErrOut // the roll call comes first, because this host may have records to save
-	case member.Replace() && member.HasLog && mb.records.Split().Split != "":
+	case member.Replace() && member.HasLog && mb.records.Split().Split != "": // the log stays until an operator has ended the split brain
 	case member.Replace():
 		return true, mb.replaceMember(ctx, c, set, others)
 	case !member.HasLog:
@@ -155,8 +166,13 @@ func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, asked b
 	return false, nil
 }
 
-// learnAddresses adds the addresses of some members to the settings, which lack those of a host that joined just before
-// this one lost power.
+// knowsOthers reports whether this host's cluster has had other machines.
+func (mb *Member) knowsOthers(set *local.Settings) bool {
+	return set.Joins || len(mb.caller.Servers(mb.history())) > 0 || len(othersOf(set)) > 0
+}
+
+// learnAddresses adds the addresses of some members to the settings. The settings lack the address of a host that joined just
+// before this host lost power.
 func learnAddresses(set *local.Settings, members []etcd.Member) {
 	urls := set.EtcdURLs()
 	for _, m := range members {
@@ -169,27 +185,28 @@ func learnAddresses(set *local.Settings, members []etcd.Member) {
 
 // replaceMember adds this host to etcd again, as a member with no data.
 func (mb *Member) replaceMember(ctx context.Context, c *etcd.Client, set *local.Settings, others []etcd.Member) error {
-	// A restored only voter may have run VMs by a quorum of its own. Its revisions then say nothing about the others' log, and it
-	// must not rejoin before it has compared its primaries with their claims.
-	apart := mb.HasLog() && mb.standing().IsOnlyVoter()
-	primaries := mb.table.LivePrimaries() // before the claims are read, so that a copy which wins one meanwhile is not judged
+	// An only voter that was restored from a backup may have run VMs under a quorum of its own. Its revisions then say nothing
+	// about the log of the other members, and it must not rejoin before it has compared its primaries with the claims in that
+	// log.
+	wasOnlyVoter := mb.HasLog() && mb.standing().IsOnlyVoter()
+	primaries := mb.table.LivePrimaries() // before the claims are read, so that a copy which wins a claim meanwhile is not ended
 	s, err := c.Load(ctx)
-	if apart && errors.Is(err, etcd.ErrForgot) {
+	if wasOnlyVoter && errors.Is(err, etcd.ErrForgot) {
 		s, err = mb.loadUnguarded(ctx, set)
 	}
 	if err == nil && !set.Joining {
 		if _, is := s.Node(set.Name); !is {
-			return cmp.Or(mb.setOut(true), records.ErrRemoved)
+			return cmp.Or(mb.setRemoved(true), records.ErrRemoved)
 		}
 		mb.table.EndUnclaimed(s, primaries)
 	}
-	if apart {
+	if wasOnlyVoter {
 		if err == nil {
 			err = errors.Join(mb.MarkForeign(), os.RemoveAll(mb.path(local.GuardFile)))
 		}
 		if err != nil {
 			mb.local.Log.Warn("this host could not rejoin, and tries again", "err", err)
-			return errWaits
+			return errMustWait
 		}
 	}
 	mb.local.Log.Warn("this host's etcd member was removed or cannot use its data, and is rejoining")
@@ -201,10 +218,10 @@ func (mb *Member) replaceMember(ctx context.Context, c *etcd.Client, set *local.
 	})
 	if err != nil {
 		mb.local.Log.Warn("this host could not rejoin, and tries again", "err", err)
-		return errWaits
+		return errMustWait
 	}
 	var urls []string
-	for _, m := range others { // ours can't be asked before it has a vote
+	for _, m := range others { // this host's new member can't serve requests before it has a vote
 		urls = append(urls, m.Client)
 	}
 	set.Joins = true
@@ -215,7 +232,8 @@ func (mb *Member) replaceMember(ctx context.Context, c *etcd.Client, set *local.
 	return mb.discardLog()
 }
 
-// loadUnguarded reads the other members' records, however many revisions this host has seen.
+// loadUnguarded reads the records from the other members without the check for a rollback, so it accepts a lower revision than
+// this host has seen.
 func (mb *Member) loadUnguarded(ctx context.Context, set *local.Settings) (*registry.Snapshot, error) {
 	cfg := set.EtcdConfig(mb.local.State)
 	cfg.Endpoints, cfg.Guard = othersOf(set), ""
@@ -235,7 +253,8 @@ func othersOf(set *local.Settings) []string {
 // others connects to the other members of etcd. It returns nil if none is known.
 func (mb *Member) others(set *local.Settings) (*etcd.Client, error) {
 	cfg := set.EtcdConfig(mb.local.State)
-	if cfg.Endpoints = othersOf(set); len(cfg.Endpoints) == 0 {
+	cfg.Endpoints = othersOf(set)
+	if len(cfg.Endpoints) == 0 {
 		return nil, nil
 	}
 	return mb.local.System.Etcd().Dial(cfg)
@@ -244,8 +263,8 @@ func (mb *Member) others(set *local.Settings) (*etcd.Client, error) {
 // withdrawTime bounds how long a host that failed to join tries to remove its member again.
 const withdrawTime = 10 * time.Second
 
-// withdraw takes the member of a host that failed to join out of etcd again. If that fails the
-// others do it after a while: see council.
+// withdrawMember removes the member of a host that failed to join from etcd. If that fails, the host of etcd's leader removes the
+// member after a while (council.go).
 func (mb *Member) withdrawMember(set *local.Settings) error {
 	ctx, cancel := context.WithTimeout(context.Background(), withdrawTime)
 	defer cancel()
@@ -285,9 +304,9 @@ func (mb *Member) awaitVotes(ctx context.Context) {
 	defer cancel()
 	for {
 		if list, err := mb.records.Client().Members(ctx); err == nil {
-			with := len(records.Voters(list))
+			voters := len(records.Voters(list))
 			started := slices.DeleteFunc(list, func(m etcd.Member) bool { return m.Name == "" })
-			if with >= min(fewVoters, size(len(started))) {
+			if voters >= min(fewVoters, size(len(started))) {
 				return
 			}
 		}

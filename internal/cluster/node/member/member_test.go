@@ -174,16 +174,16 @@ func TestFollows(t *testing.T) {
 }
 
 // A VM whose other host may have continued alone is not restarted here on the strength of a claim.
-func TestDoubtedHostIsNotFenced(t *testing.T) {
+func TestDependentHostIsNotFenced(t *testing.T) {
 	lh, rc := recordstest.Host(t, "b")
 	mb := &Member{local: lh, records: rc}
-	if err := local.SaveJSON(filepath.Join(lh.State, local.DoubtsFile), []string{"a"}); err != nil {
+	if err := local.SaveJSON(filepath.Join(lh.State, local.DependentsFile), []string{"a"}); err != nil {
 		t.Fatal(err)
 	}
 	s := &registry.Snapshot{VMs: []client.VM{{Name: "db"}}, Claims: map[string]registry.Claim{"db": {Epoch: 3, Owner: "P", Node: "a"}}, States: map[string]registry.State{"db": {}}}
-	members, doubts := []etcd.Member{{ID: 1, Name: "a"}, {ID: 2, Name: "b"}, {ID: 3, Name: "w"}}, loadDoubts(lh.State)
+	members, dependents := []etcd.Member{{ID: 1, Name: "a"}, {ID: 2, Name: "b"}, {ID: 3, Name: "w"}}, loadDependents(lh.State)
 	for _, heard := range []bool{false, true} {
-		rc.SetVotes(t.Context(), records.Votes{MayBeAlone: mb.noteDoubts(&doubts, members, map[uint64]bool{1: heard, 2: true, 3: true})}, nil)
+		rc.SetVotes(t.Context(), records.Votes{MayBeAlone: mb.noteDependents(&dependents, members, map[uint64]bool{1: heard, 2: true, 3: true})}, nil)
 		if _, o, _ := planner.NewPlanner(lh, rc).Plan(s, time.Now(), nil); o.VMs[0].Fence != heard {
 			t.Errorf("a is heard: %v, but a claim fences it: %v", heard, o.VMs[0].Fence)
 		}

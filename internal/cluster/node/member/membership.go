@@ -1,6 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package member makes this host a member of its cluster, and keeps it one: joining, certificates, and the embedded etcd.
+// Package member makes this host a member of its cluster, and keeps it one. It joins the cluster, manages the certificates, and
+// runs this host's member of the embedded etcd.
+//
+// Four files guard against a split brain and against lost data, and each argues its rule at its top:
+//
+//	member.go       starts and replaces the member of etcd
+//	forks.go        makes the roll calls, and keeps VMs from booting before them
+//	rejoin.go       joins a later history
+//	lastserver.go   continues without a quorum, after the checks of assess.go
 package member
 
 import (
@@ -43,20 +51,20 @@ type Member struct {
 	caller   *rollcall.Caller
 	onEvent  func(string, client.Event)
 
-	life     context.Context // ends with Close
-	end      context.CancelFunc
-	survivor survivor
-	election atomic.Int64 // see waitsLonger
-	metered  atomic.Bool  // with which the member was started
-	session  atomic.Pointer[session]
-	lookout  lookout
-	dumper   dumper
-	trusted  string // see session.trusts; only the goroutine that connects uses it
+	life      context.Context // ends with Close
+	end       context.CancelFunc
+	survivor  survivor
+	election  atomic.Int64 // the longer election timeout as a time.Duration, or 0; see mustRestartForSlowVoter
+	metered   atomic.Bool  // the setting with which the member was started
+	session   atomic.Pointer[session]
+	rollCalls rollCallState
+	dumper    dumper
+	trusted   string // see session.trusts; only the goroutine that connects uses it
 
 	mu       sync.Mutex
 	server   etcd.Embedded
-	becoming bool               // a member is being made of this host
-	stopFunc context.CancelFunc // ends what enter began
+	becoming bool               // this host is founding or joining a cluster
+	stopFunc context.CancelFunc // ends the watches of the current connection
 	stopPort context.CancelFunc // closes the port for other machines, which stays open between two connections
 }
 
@@ -78,7 +86,7 @@ type Parts struct {
 func NewMember(p Parts) *Member {
 	life, end := context.WithCancel(context.Background())
 	mb := &Member{life: life, end: end, local: p.Local, records: p.Records, peers: p.Peers, keys: p.Keys, admitter: p.Admitter, rotation: p.Rotation, table: p.Table, health: p.Health,
-		keyring: p.Keyring, onEvent: p.OnEvent, lookout: lookout{began: time.Now()}}
+		keyring: p.Keyring, onEvent: p.OnEvent, rollCalls: rollCallState{began: time.Now()}}
 	mb.caller = rollcall.New(p.Local, p.Records, p.Keyring, mb.standing)
 	return mb
 }
@@ -107,7 +115,7 @@ func (mb *Member) embedded() etcd.Embedded {
 	return mb.server
 }
 
-// KnownMembers returns the members of etcd that this host's own knows of, also without a quorum.
+// KnownMembers returns the members of etcd that this host's own member knows of. It needs no quorum.
 func (mb *Member) KnownMembers() []etcd.Member { return mb.survivor.members() }
 
 // Client returns the connection for the controllers, which is nil while there is none or this host is still joining.
@@ -120,13 +128,13 @@ func (mb *Member) Client() *etcd.Client {
 	return mb.records.Client()
 }
 
-// Supervise leaves the cluster if this host must enter it again.
+// Supervise disconnects from the cluster if this host's member has to be restarted, and reports whether it has done so.
 func (mb *Member) Supervise() (left bool, err error) {
 	mb.mu.Lock()
 	server, etcdClient, becoming := mb.server, mb.records.Client(), mb.becoming
 	mb.mu.Unlock()
 	select {
-	case <-mb.rotation.reenter:
+	case <-mb.rotation.reconnect:
 		if etcdClient != nil && !becoming {
 			mb.local.Log.Info("reconnecting to the cluster, trusting only the new CA")
 			mb.Disconnect()
@@ -134,7 +142,8 @@ func (mb *Member) Supervise() (left bool, err error) {
 		}
 	default:
 	}
-	if server != nil && !becoming && (mb.waitsLonger(server) || mb.changesPace(time.Now())) {
+	canRestart := server != nil && !becoming
+	if canRestart && (mb.mustRestartForSlowVoter(server) || mb.mustRestartForMetering(time.Now())) {
 		mb.Disconnect()
 		return true, nil
 	}
@@ -204,22 +213,23 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 	return nil
 }
 
-// noteTrusted is called just before this host's member reads the CAs.
+// noteTrusted notes which CAs this host's member is about to read as it starts.
 func (mb *Member) noteTrusted() {
 	ca, _ := os.ReadFile(mb.local.PKI("ca.pem")) // without it, nothing starts
 	mb.trusted = records.Digest(ca)
 }
 
-// registerAgain keeps trying for as long as a connection lasts. A host that takes etcd for rolled back gets a new one after its next roll call.
+// registerAgain records the new ID of this host's member, and retries for as long as the connection lasts. It also retries while
+// this host suspects a rollback of etcd, because the next roll call then replaces the connection.
 func (mb *Member) registerAgain(connection context.Context) error {
-	passes := func(err error) bool { return records.Silent(err) || errors.Is(err, etcd.ErrForgot) }
-	if err := local.RetryWhile(connection, passes, func() error { return mb.register(connection) }); connection.Err() == nil {
+	isTransient := func(err error) bool { return records.Silent(err) || errors.Is(err, etcd.ErrForgot) }
+	if err := local.RetryWhile(connection, isTransient, func() error { return mb.register(connection) }); connection.Err() == nil {
 		return err
 	}
 	return nil
 }
 
-// Close is Disconnect for good. It also ends a connection or a join that is still being made.
+// Close disconnects permanently. It also ends a connection or a join that is still being made.
 func (mb *Member) Close() {
 	mb.end()
 	mb.Disconnect()
@@ -264,7 +274,7 @@ func (mb *Member) addKnownVoters(c *etcd.Client) {
 	}
 }
 
-// useVoters makes the voters among some members, and more URLs, the ones at which this host asks etcd.
+// useVoters makes this host send its requests to the given URLs, and to the voters among the given members.
 func (mb *Member) useVoters(c *etcd.Client, members []etcd.Member, urls []string) {
 	for _, m := range records.Voters(members) {
 		if m.Client != "" && !slices.Contains(urls, m.Client) {

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// meteredFile exists in STATE while the cluster has a metered witness. A member needs that before it can read the records.
+	// meteredFile exists in STATE while the cluster has a metered witness. A member needs this setting to start, which is before
+	// it can read the records.
 	meteredFile = "metered"
 	// turnTime keeps the restarts of two members apart.
 	turnTime = 10 * time.Second
@@ -22,11 +23,13 @@ func (mb *Member) isMetered() bool {
 	return err == nil
 }
 
-// changesPace reports whether this host's member must be started again with other heartbeats, and notes that.
-// The machines take turns, and none restarts while the quorum needs it.
-func (mb *Member) changesPace(now time.Time) bool {
+// mustRestartForMetering reports whether this host's member must be restarted now, because the setting metered-witness has
+// changed its heartbeats. If so, it stores the new setting. The machines take turns, and none restarts while the quorum needs its
+// vote.
+func (mb *Member) mustRestartForMetering(now time.Time) bool {
 	s, self := mb.records.Seen(), mb.records.Self()
-	if s == nil || len(s.Nodes) == 0 || s.Options.MeteredWitness == mb.metered.Load() || mb.records.Trouble() != nil || !mb.records.Votes().Survives(self) {
+	changed := s != nil && len(s.Nodes) > 0 && s.Options.MeteredWitness != mb.metered.Load()
+	if !changed || mb.records.Trouble() != nil || !mb.records.Votes().Survives(self) {
 		return false
 	}
 	turn := s.Nodes[now.UnixNano()/int64(turnTime)%int64(len(s.Nodes))]

@@ -17,8 +17,12 @@ import (
 	"tandem/internal/cluster/split"
 )
 
-// The recovery of a cluster backup is a fork like any other. The new cluster records the old one as its origin, and so
-// becomes its later history. If the same cluster was recovered before, the result of that is an origin too.
+// This file handles the recovery of a cluster backup, which is a fork like any other. The new cluster records the old cluster as
+// an origin (client.Origin). If the same cluster was recovered before, the result of that recovery is an origin too.
+//
+// The rule: the new cluster's history is made to sort after the history of each origin, and no VM boots until the old machines
+// have been asked. An old machine that returns then gives way (package split), so the VMs don't run twice. This assumes that the
+// old machines can reach the new cluster. If they can't, the operator has to keep them off.
 
 // Limits of a backup's origins.
 const (
@@ -26,7 +30,8 @@ const (
 	maxMachines = 256
 )
 
-// OriginsOf returns what a backup of some records says of their cluster, and of those before it.
+// OriginsOf returns the origins for a backup of the given records: their own cluster, and the clusters that it was recovered
+// from.
 func (mb *Member) OriginsOf(s *registry.Snapshot) []client.Origin {
 	own := client.Origin{Cluster: s.Identity.ID, Voucher: mb.keyring.Vouch(s.Identity.ID), At: keyring.HistoryOf(s).Decided}
 	for _, h := range s.Nodes {
@@ -38,7 +43,7 @@ func (mb *Member) OriginsOf(s *registry.Snapshot) []client.Origin {
 	return append([]client.Origin{own}, earlier[:min(len(earlier), maxOrigins-1)]...)
 }
 
-// Succeed records the origins of a backup, before its VMs are recovered.
+// Succeed makes this cluster the successor of a backup's origins. It is called before the backup's VMs are recovered.
 func (mb *Member) Succeed(ctx context.Context, q client.SucceedRequest) (answer client.Succeeded, err error) {
 	if err := checkOrigins(q.Origins); err != nil {
 		return answer, err
@@ -59,10 +64,10 @@ func (mb *Member) Succeed(ctx context.Context, q client.SucceedRequest) (answer 
 	if err := mb.checkOldServers(ctx, keyring.HistoryOf(s), added); err != nil && !q.Force {
 		return answer, err
 	}
-	mb.lookout.forking.Lock()
-	defer mb.lookout.forking.Unlock()
+	mb.rollCalls.forkMu.Lock()
+	defer mb.rollCalls.forkMu.Unlock()
 	if len(added) > 0 {
-		mb.clear(false) // until the old machines have been asked
+		mb.allowStarts(false) // until the old machines have been asked
 	}
 	for _, o := range added {
 		o.At = decided
@@ -89,7 +94,8 @@ func (mb *Member) Succeed(ctx context.Context, q client.SucceedRequest) (answer 
 	return answer, nil
 }
 
-// decidedAfter returns the time for an operator's decision. It is later than an earlier one, even if this host's clock is behind.
+// decidedAfter returns the time for an operator's decision. The result is later than the earlier decision, even if this host's
+// clock is behind.
 func decidedAfter(earlier time.Time) time.Time {
 	return slices.MaxFunc([]time.Time{time.Now().UTC(), earlier.Add(time.Nanosecond)}, time.Time.Compare)
 }
@@ -99,16 +105,18 @@ func checkOrigins(origins []client.Origin) error {
 		host, _, err := net.SplitHostPort(m.Join)
 		return !etcd.ValidName(m.Name) || m.Join != "" && (err != nil || net.ParseIP(host) == nil)
 	}
-	if len(origins) > maxOrigins || slices.ContainsFunc(origins, func(o client.Origin) bool {
-		return !etcd.ValidName(o.Cluster) || !split.History{Decided: o.At}.IsValid() || len(o.Machines) > maxMachines || slices.ContainsFunc(o.Machines, isDamaged)
-	}) {
+	isDamagedOrigin := func(o client.Origin) bool {
+		isValid := etcd.ValidName(o.Cluster) && split.History{Decided: o.At}.IsValid() && len(o.Machines) <= maxMachines
+		return !isValid || slices.ContainsFunc(o.Machines, isDamaged)
+	}
+	if len(origins) > maxOrigins || slices.ContainsFunc(origins, isDamagedOrigin) {
 		return api.Refuse("the backup's list of clusters and machines is damaged: use another backup, or remove \"origins\" from this one")
 	}
 	return nil
 }
 
-// withSuccessors adds the clusters that this host has been in, and that were recovered from one of a backup's origins.
-// The backup may be older than they are, but they have the same VMs, and the old machines are now in them.
+// withSuccessors adds the clusters that this host has been in, and that were recovered from one of a backup's origins. The backup
+// may be older than those clusters, but they have the same VMs, and the old machines now belong to them.
 func (mb *Member) withSuccessors(origins []client.Origin) []client.Origin {
 	all := slices.Clone(origins)
 	for _, m := range mb.keyring.State().Machines {
@@ -119,7 +127,7 @@ func (mb *Member) withSuccessors(origins []client.Origin) []client.Origin {
 	return all
 }
 
-// withOwnKnowledge corrects a backup by what this host has seen in that cluster since.
+// withOwnKnowledge updates the machines of an origin with what this host has seen in that cluster since the backup.
 func (mb *Member) withOwnKnowledge(o client.Origin) client.Origin {
 	state := mb.keyring.State()
 	o.Machines = slices.DeleteFunc(slices.Clone(o.Machines), func(m client.Machine) bool { _, known := state.Find(m.Key); return known })
@@ -131,7 +139,7 @@ func (mb *Member) withOwnKnowledge(o client.Origin) client.Origin {
 	return o
 }
 
-// checkOldServers refuses a recovery that would end a cluster which is still there.
+// checkOldServers refuses a recovery that would end an old cluster which is still running.
 func (mb *Member) checkOldServers(ctx context.Context, own split.History, added []client.Origin) error {
 	asking := split.Standing{Name: mb.records.Self(), History: split.History{Cluster: own.Cluster}}
 	for _, o := range added {
@@ -139,7 +147,7 @@ func (mb *Member) checkOldServers(ctx context.Context, own split.History, added 
 	}
 	servers := slices.DeleteFunc(mb.caller.Servers(asking.History), func(s rollcall.Server) bool { return s.Removed || own.Covers(s.Cluster) })
 	for _, r := range mb.caller.Ask(ctx, asking, servers) {
-		if r.Tie == split.Known && !r.Witness && r.Revision > 0 {
+		if r.Relation == split.Known && !r.Witness && r.Revision > 0 {
 			return api.Refuse("%s is up, and still has the old cluster, which may have newer disks: run tandem status there, and join this host to it. "+
 				"With --force, %[1]s ends its VMs and joins this cluster", r.Name)
 		}
@@ -147,7 +155,7 @@ func (mb *Member) checkOldServers(ctx context.Context, own split.History, added 
 	return nil
 }
 
-// ForgetOld stops waiting for a machine of an old cluster. It reports whether there was one of that name.
+// ForgetOld stops waiting for a machine of an old cluster. It reports whether an origin had a machine of that name.
 func (mb *Member) ForgetOld(ctx context.Context, c *etcd.Client, s *registry.Snapshot, name string) (found bool, _ error) {
 	for _, o := range s.Origins {
 		if rest := slices.DeleteFunc(slices.Clone(o.Machines), func(m client.Machine) bool { return m.Name == name }); len(rest) < len(o.Machines) {

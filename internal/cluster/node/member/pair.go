@@ -11,8 +11,9 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// pairCouncil decides on the votes of two servers with a tie-breaker, while no witness has one. Both vote, so that each has
-// every claim and neither starts a VM alone. A server that is emptied for maintenance resigns, and the other keeps a quorum.
+// pairCouncil decides on the votes of two servers with a tie-breaker, while no witness votes. Both servers vote, so that each has
+// every claim and neither starts a VM alone. A server that was evacuated for maintenance gives up its vote, so that the other
+// server keeps a quorum.
 func pairCouncil(seats []seat, s *registry.Snapshot) (promote, resign seat) {
 	var voters, spares []seat
 	for _, at := range seats {
@@ -42,8 +43,9 @@ func pairCouncil(seats []seat, s *registry.Snapshot) (promote, resign seat) {
 	return seat{}, seat{}
 }
 
-// takeVote removes one of two voters, whose host then rejoins as a spare. The leader leaves its own removal to its successor.
-func (mb *Member) takeVote(ctx context.Context, c *etcd.Client, leader etcd.Embedded, seats []seat, from seat) {
+// removeVoter removes one of two voters, whose host then rejoins as a spare. If that voter is the leader, it only transfers the
+// leadership, and the next leader removes it.
+func (mb *Member) removeVoter(ctx context.Context, c *etcd.Client, leader etcd.Embedded, seats []seat, from seat) {
 	var err error
 	if from.ID == leader.ID() {
 		err = leader.HandOver(ctx, seats[slices.IndexFunc(seats, func(at seat) bool { return !at.Learner && at.ID != from.ID })].ID)

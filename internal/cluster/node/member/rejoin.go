@@ -28,21 +28,26 @@ import (
 	"tandem/internal/cluster/split"
 )
 
-// This file carries out the steps of package split, while this host's member is stopped.
+// This file carries out the steps of package split, while this host's member of etcd is stopped.
+//
+// The rule: a machine that gives way to a later history first saves its own records as a cluster backup, then discards its log,
+// and only then takes on the later history. No record is lost, because the backup is on the drive before the log goes. No crash
+// revives the old history, because a machine without a log can only wait for the others, and its next roll call repeats the step.
+// The VMs' disks are not touched here. This assumes that the drive keeps what was flushed to it.
 
-// ErrOtherCluster says that this host has become a machine of another cluster, so the daemon has to begin again.
+// ErrOtherCluster says that this host has become a machine of another cluster, so the daemon has to restart.
 var ErrOtherCluster = errors.New("this host has moved to the cluster that was recovered from its own")
 
 // decideStopped makes a roll call between two starts of the member.
 func (mb *Member) decideStopped(ctx context.Context) split.Decision {
-	self, isOut := mb.standing(), mb.keyring.State().Out
-	servers := slices.DeleteFunc(mb.caller.Servers(self.History), func(s rollcall.Server) bool { return s.Removed || s.Older && isOut })
+	self, removed := mb.standing(), mb.keyring.State().Out
+	servers := slices.DeleteFunc(mb.caller.Servers(self.History), func(s rollcall.Server) bool { return s.Removed || s.Older && removed })
 	reports := mb.caller.Ask(ctx, self, servers)
 	d := split.Decide(self, reports)
 	if d.Step == split.Continue {
-		d = mb.lookAgain(ctx, d, reports, servers)
+		d = mb.recheck(ctx, d, reports, servers)
 	}
-	if isOut && !slices.ContainsFunc(reports, func(r split.Report) bool { return r.Tie == split.Known && !r.Witness }) {
+	if removed && !slices.ContainsFunc(reports, func(r split.Report) bool { return r.Relation == split.Known && !r.Witness }) {
 		d.Step = split.Leave
 	}
 	mb.publish(d, reports)
@@ -50,9 +55,9 @@ func (mb *Member) decideStopped(ctx context.Context) split.Decision {
 	return d
 }
 
-// carryOut does any step but split.Continue.
+// carryOut carries out any step except split.Continue.
 func (mb *Member) carryOut(ctx context.Context, set *local.Settings, d split.Decision) error {
-	if err := mb.setOut(d.Step == split.Leave); err != nil {
+	if err := mb.setRemoved(d.Step == split.Leave); err != nil {
 		return err
 	}
 	switch d.Step {
@@ -71,15 +76,17 @@ func (mb *Member) carryOut(ctx context.Context, set *local.Settings, d split.Dec
 	return nil
 }
 
-// setOut notes whether this machine was removed. That lasts through a reboot, so it never reports the cluster as down.
-func (mb *Member) setOut(isOut bool) error {
-	if isOut && !errors.Is(mb.records.Obstacle(), records.ErrRemoved) {
+// setRemoved notes whether this machine was removed from its cluster. The note survives a reboot, so that a removed machine never
+// reports the cluster as down.
+func (mb *Member) setRemoved(removed bool) error {
+	if removed && !errors.Is(mb.records.Obstacle(), records.ErrRemoved) {
 		mb.local.Log.Warn("this host can't take part in its cluster", "err", records.ErrRemoved)
 	}
-	if mb.records.SetObstacle(nil); isOut {
+	mb.records.SetObstacle(nil)
+	if removed {
 		mb.records.SetObstacle(records.ErrRemoved)
 	}
-	return mb.keyring.Change(func(s *keyring.State) { s.Out = isOut })
+	return mb.keyring.Change(func(s *keyring.State) { s.Out = removed })
 }
 
 func votersOf(s split.Standing) (urls []string) {
@@ -91,8 +98,7 @@ func votersOf(s split.Standing) (urls []string) {
 	return urls
 }
 
-// giveWay makes this machine one that has yet to join a later history. The log goes first, so that a crash leaves a
-// machine which can't start its own history again, and which repeats all this.
+// giveWay gives up this machine's history, and prepares the machine to join the later history of the server to.
 func (mb *Member) giveWay(ctx context.Context, set *local.Settings, to split.Standing) error {
 	mb.local.Log.Warn("the cluster has gone on without this host, so it discards its records and rejoins", "host", to.Name)
 	c, err := mb.askCertificate(ctx, set, to)
@@ -111,7 +117,7 @@ func (mb *Member) giveWay(ctx context.Context, set *local.Settings, to split.Sta
 	set.Learn(votersOf(to))
 	set.Joins = true
 	moves, next := to.History.Cluster != set.Cluster, set
-	if moves { // other goroutines read these settings
+	if moves { // make a copy, because other goroutines read the current settings
 		if next, err = mb.settingsFor(set, to.History.Cluster); err != nil {
 			return err
 		}
@@ -125,17 +131,17 @@ func (mb *Member) giveWay(ctx context.Context, set *local.Settings, to split.Sta
 	return nil
 }
 
-// settingsFor returns the settings for another cluster, and removes the files that are about this one.
+// settingsFor returns the settings for another cluster, and removes the files that belong to the current cluster.
 func (mb *Member) settingsFor(set *local.Settings, cluster string) (*local.Settings, error) {
 	next, err := local.LoadSettings(mb.local.State)
 	if err != nil {
 		return nil, err
 	}
 	next.Cluster, next.URLs, next.Joins, next.Joining = cluster, set.EtcdURLs(), true, true
-	return next, errors.Join(os.RemoveAll(mb.path(local.DoubtsFile)), os.RemoveAll(mb.path(local.PeersFile)), os.RemoveAll(mb.path(local.OwnLedgerFile)))
+	return next, errors.Join(os.RemoveAll(mb.path(local.DependentsFile)), os.RemoveAll(mb.path(local.PeersFile)), os.RemoveAll(mb.path(local.OwnLedgerFile)))
 }
 
-// discardLog removes the files of this host's member in one step.
+// discardLog atomically removes the data directory of this host's member.
 func (mb *Member) discardLog() error {
 	dir := mb.path(local.EtcdDir)
 	if err := os.RemoveAll(dir + ".old"); err != nil {
@@ -147,7 +153,8 @@ func (mb *Member) discardLog() error {
 	return errors.Join(atomicfile.SyncDir(mb.local.State), os.RemoveAll(dir+".old"), mb.keyring.Change(func(s *keyring.State) { s.Member = 0 }))
 }
 
-// rejoinFile is the cluster backup that a server leaves in its state directory when it gives way. An earlier one gets its time in its name.
+// rejoinFile names the cluster backup that a server leaves in its state directory when it gives way. An earlier backup is
+// renamed, with its time in its name.
 const rejoinFile = "before-rejoin"
 
 // saveBackup keeps what only this host has recorded, such as the VMs that were created while it was alone.
@@ -194,8 +201,8 @@ type issued struct {
 	key []byte
 }
 
-// askCertificate gets a certificate of another server's CA. It returns nil if that server's release has no such route,
-// and then has the same CA.
+// askCertificate gets a certificate from another server's CA. It returns nil if that server's release has no such route. Both
+// hosts then have the same CA.
 func (mb *Member) askCertificate(ctx context.Context, set *local.Settings, from split.Standing) (c *issued, err error) {
 	servers := mb.caller.Servers(mb.history())
 	at := slices.IndexFunc(servers, func(s rollcall.Server) bool { return s.Name == from.Name && !s.Removed && !s.Stranger })
@@ -238,7 +245,7 @@ func (mb *Member) ServeMachines(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+keyring.Path+certificateRoute, api.Answer(mb.issueTo))
 }
 
-// issueTo issues a certificate of the CA that this server uses, which needs no records.
+// issueTo issues a certificate from this server's CA to the machine that asks. It needs no quorum.
 func (mb *Member) issueTo(r *http.Request) (any, error) {
 	m, err := mb.caller.Admitted(r)
 	if err != nil {

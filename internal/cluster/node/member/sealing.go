@@ -23,10 +23,10 @@ import (
 
 // Each CA comes with a key for the secrets in the records, which servers get together with their certificates.
 //
-// A cluster of release 0.8 or earlier has no such key, and its VMs have held their hosts' keys. One rotation after the
-// upgrade ends both.
+// A cluster of release 0.8 or earlier has no such key, and its VMs' processes have held their hosts' keys. One rotation after the
+// upgrade adds the key for secrets, and revokes those host keys.
 
-// newStrictCA makes a CA and a key for secrets. It stores the latter.
+// newStrictCA makes a CA and a key for secrets, and stores the key for secrets.
 func (ks *Keys) newStrictCA(name string) (*certs.CA, seal.PublicKey, error) {
 	keys := seal.Keys{}
 	public, err := keys.Generate()
@@ -45,7 +45,7 @@ func isUpgraded(s *registry.Snapshot) bool {
 	return oldest >= client.Release09
 }
 
-// reseal makes the new key the one that seals, and encrypts all secrets with it.
+// reseal makes the next key for secrets the current one, and encrypts all secrets with it.
 func (ro *Rotation) reseal(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 	t := &s.Trust
 	if !t.SealsSecrets() {
@@ -60,7 +60,7 @@ func (ro *Rotation) reseal(ctx context.Context, c *etcd.Client, s *registry.Snap
 	if err := c.Reseal(ctx, s, ro.local.OpenSecret); err != nil {
 		return err
 	}
-	if wasPlain := !certs.AllStrict(t.CA); wasPlain && ro.records.Settings().Embedded { // others may need the history of an external etcd
+	if wasPlain := !certs.AllStrict(t.CA); wasPlain && ro.records.Settings().Embedded { // other programs may need the history of an external etcd
 		return c.ForgetHistory(ctx)
 	}
 	return nil
@@ -71,7 +71,7 @@ const upgradeGrace = 10 * time.Minute
 
 // finishUpgrade starts the first rotation after an upgrade.
 func (ro *Rotation) finishUpgrade(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
-	up := ro.records.Behind(s, func(client.Certificate) bool { return true })
+	up := ro.records.UpHostsWhere(s, func(client.Certificate) bool { return true })
 	if !s.IsRotationDue() || len(up) < len(s.Nodes) || ro.records.Settings().Witness {
 		ro.upgraded = time.Time{}
 		return nil
@@ -80,14 +80,15 @@ func (ro *Rotation) finishUpgrade(ctx context.Context, c *etcd.Client, s *regist
 		ro.records.Event(ctx, c, "", records.KindRotation, 0, "all machines are upgraded, so the cluster replaces its CA in ten minutes. Releases before 0.9 can't join after that: "+
 			"to keep the way back open, stop the daemon of one machine")
 	}
-	if ro.upgraded = cmp.Or(ro.upgraded, time.Now()); time.Since(ro.upgraded) < upgradeGrace {
+	ro.upgraded = cmp.Or(ro.upgraded, time.Now())
+	if time.Since(ro.upgraded) < upgradeGrace {
 		return nil
 	}
 	ro.upgraded = time.Time{}
 	return ro.Rotate(ctx, c, s.Clone())
 }
 
-// maxScrubs ends the restarts of a member that can't rewrite its files. It tries again at its next start.
+// maxScrubs limits the restarts of a member that can't rewrite its files. The member tries again at its next regular start.
 const maxScrubs = 3
 
 // mustScrub reports whether this host's member has to restart, to remove plain secrets from its files.

@@ -19,21 +19,21 @@ type session struct {
 	set    *local.Settings
 
 	trusts    string // the digest of the CAs with which this host's member was started
-	settledIn int64  // the revision in which they needed nothing
+	settledIn int64  // the last revision at which the certificates needed no work
 	settledAt time.Time
 
-	mu      sync.Mutex // is held for a pass over the voters
-	hearing *etcd.Hearing
-	members []etcd.Member
-	whole   bool      // all of them were heard
-	failed  time.Time // when a request to etcd last failed
-	doubts  cluster.Doubts
-	bench   bench
-	prober  prober
+	mu         sync.Mutex // is held for a pass over the voters
+	hearing    *etcd.Hearing
+	members    []etcd.Member
+	allHeard   bool      // all members were heard in the last pass
+	failed     time.Time // when a request to etcd last failed
+	dependents cluster.Dependents
+	bench      bench
+	prober     prober
 }
 
 func (mb *Member) newSession(ctx context.Context, c *etcd.Client, set *local.Settings, trusts string) *session {
-	s := &session{ctx: ctx, client: c, set: set, trusts: trusts, hearing: c.Hearing(), doubts: loadDoubts(mb.local.State), bench: bench{silent: map[uint64]time.Time{}}}
+	s := &session{ctx: ctx, client: c, set: set, trusts: trusts, hearing: c.Hearing(), dependents: loadDependents(mb.local.State), bench: bench{silent: map[uint64]time.Time{}}}
 	context.AfterFunc(ctx, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()

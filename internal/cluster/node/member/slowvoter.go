@@ -10,13 +10,13 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// slowFlush is the time of a flush, in seconds, that upsets etcd's usual timers.
+// slowFlush is the duration of a flush, in seconds, above which etcd's usual timeouts are too short.
 const slowFlush = 0.4
 
-// waitsLonger reports whether this host's member must be started again with a longer election time, and notes that time.
-// A voter flushes its vote before it answers. If that takes longer than a candidate waits, and the third voter is lost,
-// no election ever ends.
-func (mb *Member) waitsLonger(server etcd.Embedded) bool {
+// mustRestartForSlowVoter reports whether this host's member must be restarted with a longer election timeout. If so, it notes
+// that timeout. A voter flushes its vote before it answers. If the flush takes longer than a candidate waits, and the third voter
+// is lost, no election ever ends.
+func (mb *Member) mustRestartForSlowVoter(server etcd.Embedded) bool {
 	if mb.election.Load() != 0 || server.HasLeader() || !records.Silent(mb.records.Trouble()) {
 		return false
 	}
@@ -30,7 +30,8 @@ func (mb *Member) waitsLonger(server etcd.Embedded) bool {
 	return true
 }
 
-// electionTime is 0 unless a majority needs a voter whose drive is too slow for the usual time, and much slower than this host's.
+// electionTime returns a longer election timeout if a majority needs a voter whose drive is too slow for the usual timeout, and
+// much slower than this host's drive. Otherwise it returns 0.
 func electionTime(s *registry.Snapshot, self string, votes records.Votes) (wait time.Duration) {
 	const longest = 10 // seconds
 	me, _ := s.Node(self)

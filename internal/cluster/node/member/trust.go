@@ -36,7 +36,7 @@ import (
 // A host that was down meanwhile gets a new certificate from any server that knows its machine key (rejoin.go). A server of an
 // earlier release needs a quorum for that, and recognizes it by the certificate in its record (catchup.go).
 
-// Rotation replaces the cluster's CA, and keeps this host's certificates up with it.
+// Rotation replaces the cluster's CA, and keeps this host's certificates in step with the CA.
 type Rotation struct {
 	local   *local.Host
 	records *records.Records
@@ -45,15 +45,15 @@ type Rotation struct {
 	table   *processes.Table
 	keyring *keyring.Keyring
 
-	reenter chan struct{} // asks this host to disconnect from the cluster and connect again
+	reconnect chan struct{} // asks this host to disconnect from the cluster and connect again
 
 	upgraded time.Time // since when all machines are up and run release 0.9 or later
-	scrubs   int       // how often this daemon has restarted its member while that had plain secrets
+	scrubs   int       // how often this daemon has restarted its member to remove unencrypted secrets
 }
 
 // NewRotation connects a Rotation to the parts that it uses.
 func NewRotation(lh *local.Host, rc *records.Records, ps *peers.Peers, keys *Keys, table *processes.Table, ring *keyring.Keyring) *Rotation {
-	return &Rotation{local: lh, records: rc, peers: ps, keys: keys, table: table, keyring: ring, reenter: make(chan struct{}, 1)}
+	return &Rotation{local: lh, records: rc, peers: ps, keys: keys, table: table, keyring: ring, reconnect: make(chan struct{}, 1)}
 }
 
 // KeepCertificates renews and replaces this host's certificates as needed.
@@ -63,7 +63,8 @@ func (mb *Member) KeepCertificates(context.Context) error {
 		return nil
 	}
 	view := mb.records.Newest()
-	if view.Revision == s.settledIn && time.Since(s.settledAt) < min(time.Minute, mb.local.CertificateLife/100) && mb.records.Trouble() == nil {
+	isSettled := view.Revision == s.settledIn && time.Since(s.settledAt) < min(time.Minute, mb.local.CertificateLife/100)
+	if isSettled && mb.records.Trouble() == nil {
 		return nil
 	}
 	var err error
@@ -84,55 +85,55 @@ func (ro *Rotation) nextStep(ctx context.Context, c *etcd.Client, set *local.Set
 	me, ok := s.Node(set.Name)
 	switch {
 	case !ok:
-		return nil // not yet, or not any more
+		return nil // this host has not finished joining, or was removed
 	case len(t.CA) == 0:
 		return ro.recordOldCA(ctx, c)
 	}
-	is, err := ro.peers.Identity()
+	identity, err := ro.peers.Identity()
 	switch {
 	case err != nil:
-	case !ro.keys.isCurrent(is, t):
+	case !ro.keys.isCurrent(identity, t):
 		if err = ro.keys.renew(ctx, set, t, peersOf(s, set.Name)); err == nil {
-			is, err = ro.peers.Identity()
+			identity, err = ro.peers.Identity()
 		}
-	case !bytes.Equal(is.CA, t.CA):
+	case !bytes.Equal(identity.CA, t.CA):
 		err = errors.Join(etcd.WriteFile(ro.local.PKI("ca.pem"), t.CA, 0o600), ro.keys.shareWithReplicas(set))
 	}
 	if err != nil {
 		return err
 	}
-	if !set.Embedded { // its operator looks after its certificates
+	if !set.Embedded { // the operator of an external etcd manages its certificates
 		trusts = want
 	}
 	mustScrub := ro.mustScrub(t)
-	if mustScrub { // this host counts as behind, so it gets a turn to restart its member
+	if mustScrub { // this host then counts as outdated, so it gets a turn to restart its member
 		trusts = ""
 	}
 	issuer, err := certs.Fingerprint(t.CA)
 	if err != nil {
 		return err
 	}
-	show := client.Certificate{Key: certs.KeyID(is.Leaf), Issuer: issuer, Trusts: trusts, Until: is.Leaf.NotAfter.Unix()}
-	show.Renew = is.Leaf.NotAfter.Add(-ro.local.CertificateLife / 3).Unix()
+	own := client.Certificate{Key: certs.KeyID(identity.Leaf), Issuer: issuer, Trusts: trusts, Until: identity.Leaf.NotAfter.Unix()}
+	own.Renew = identity.Leaf.NotAfter.Add(-ro.local.CertificateLife / 3).Unix()
 	sameProgram := me.Program == ro.local.Program && me.Release == client.CurrentRelease && me.MachineKey == ro.keyring.Public()
-	if me.Certificate != show || !sameProgram || !slices.Equal(me.Links, ro.local.LinkAddresses(set)) {
+	if me.Certificate != own || !sameProgram || !slices.Equal(me.Links, ro.local.LinkAddresses(set)) {
 		if err := ro.local.RenewVMKeys(set); err != nil { // after an upgrade, or a crash during a renewal
 			return err
 		}
-		return ro.recordOwnKey(ctx, c, set, show)
+		return ro.recordOwnKey(ctx, c, set, own)
 	}
 	if cas, err := certs.Parse(t.CA); err != nil || len(cas) > 1 {
-		if set.Witness || len(ro.records.Behind(s, func(c client.Certificate) bool { return c.Issuer != issuer })) > 0 {
+		if set.Witness || len(ro.records.UpHostsWhere(s, func(c client.Certificate) bool { return c.Issuer != issuer })) > 0 {
 			return nil
 		}
 		return ro.dropOldCAs(ctx, c, t)
 	}
-	switch behind := ro.records.Behind(s, func(c client.Certificate) bool { return c.Trusts != want }); {
+	switch behind := ro.records.UpHostsWhere(s, func(c client.Certificate) bool { return c.Trusts != want }); {
 	case len(behind) == 0:
 		return errors.Join(ro.table.RenewCertificates(ctx, c, s), ro.finishUpgrade(ctx, c, s))
-	case behind[0] == set.Name && ro.records.Calm(s):
+	case behind[0] == set.Name && ro.records.MayRestartMember(s):
 		select {
-		case ro.reenter <- struct{}{}:
+		case ro.reconnect <- struct{}{}:
 			if mustScrub {
 				ro.scrubs++
 			}
@@ -142,7 +143,7 @@ func (ro *Rotation) nextStep(ctx context.Context, c *etcd.Client, set *local.Set
 	return nil
 }
 
-// recordOldCA enters the CA of a cluster that is older than registry.Trust.
+// recordOldCA records the CA of a cluster that was created before registry.Trust existed.
 func (ro *Rotation) recordOldCA(ctx context.Context, c *etcd.Client) error {
 	ca, err := os.ReadFile(ro.local.PKI("ca.pem"))
 	if err != nil {
@@ -187,11 +188,11 @@ func (ro *Rotation) dropOldCAs(ctx context.Context, c *etcd.Client, t registry.T
 	return c.SaveTrust(ctx, s, s.Trust)
 }
 
-// Rotate makes a new CA, which issues certificates to all hosts except those that are named.
-func (ro *Rotation) Rotate(ctx context.Context, c *etcd.Client, s *registry.Snapshot, out ...string) error {
+// Rotate makes a new CA, which issues certificates to all hosts except the excluded ones.
+func (ro *Rotation) Rotate(ctx context.Context, c *etcd.Client, s *registry.Snapshot, excluded ...string) error {
 	was := s.Trust
 	old, err := ro.keys.authority(was)
-	for err != nil { // the newest CA may be lost with the host that made it: the one before is trusted still
+	for err != nil { // the newest CA's key may be lost with the host that made it, but the previous CA is still trusted
 		cas, _ := certs.Parse(was.CA)
 		if len(cas) < 2 {
 			return err
@@ -223,13 +224,13 @@ func (ro *Rotation) Rotate(ctx context.Context, c *etcd.Client, s *registry.Snap
 		return err
 	}
 	text := fmt.Sprintf("the cluster gets a new CA, its number %d", t.Round)
-	if len(out) > 0 {
-		text += ", which shuts out " + strings.Join(out, " and ")
+	if len(excluded) > 0 {
+		text += ", which shuts out " + strings.Join(excluded, " and ")
 	}
 	if t.SealsSecrets() && !was.SealsSecrets() {
 		text += ". Releases before 0.9 can no longer join"
 	}
-	if err := c.SaveTrust(ctx, s, t, out...); err != nil {
+	if err := c.SaveTrust(ctx, s, t, excluded...); err != nil {
 		return err
 	}
 	ro.records.Event(ctx, c, "", records.KindRotation, 0, "%s", text)

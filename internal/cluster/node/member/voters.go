@@ -11,7 +11,8 @@ import (
 	"tandem/internal/cluster/node/records"
 )
 
-// retestTime is how long each member is tested with reads after a request has failed. By then, one whose drive hangs is known to be stuck.
+// retestTime is how long each member is tested with reads after a request has failed. By then, a member whose drive hangs is
+// known to be stuck.
 const retestTime = 15 * time.Second
 
 // CheckVoters finds out which members of etcd work, and whether etcd takes writes.
@@ -35,7 +36,7 @@ func (mb *Member) checkMembers(ctx context.Context, s *session) {
 	if records.Silent(mb.records.Trouble()) {
 		s.failed = time.Now()
 	}
-	if !s.whole || !slices.Equal(s.members, mb.KnownMembers()) {
+	if !s.allHeard || !slices.Equal(s.members, mb.KnownMembers()) {
 		if list, err := s.client.Members(ctx); err == nil {
 			s.members = list
 		} else {
@@ -45,7 +46,7 @@ func (mb *Member) checkMembers(ctx context.Context, s *session) {
 	c, h, members, asked := s.client, s.hearing, s.members, time.Now()
 	snap := mb.records.Newest()
 	heard := h.Ask(ctx, members, snap.MeteredPeers(s.set.Name)...)
-	s.whole = len(members) > 0 && !slices.ContainsFunc(members, func(m etcd.Member) bool { return !heard[m.ID] || !h.Answered()[m.ID] })
+	s.allHeard = len(members) > 0 && !slices.ContainsFunc(members, func(m etcd.Member) bool { return !heard[m.ID] || !h.Answered()[m.ID] })
 	if ctx.Err() == nil {
 		mb.health.Hear(members, h.Answered(), h.Stuck(), asked)
 	}
@@ -58,7 +59,7 @@ func (mb *Member) checkMembers(ctx context.Context, s *session) {
 	now.TwoSuffice = snap.IsPair() || snap.BreaksTies() && len(now.Up) == 2
 	now.Stuck = records.Count(members, h.Stuck(), nil).Present
 	if ctx.Err() == nil {
-		now.MayBeAlone = mb.noteDoubts(&s.doubts, members, heard)
+		now.MayBeAlone = mb.noteDependents(&s.dependents, members, heard)
 	}
 	mb.records.SetVotes(ctx, now, members)
 	mb.reclaimSpace(ctx, c, &s.prober, members)

@@ -36,12 +36,14 @@ func (rc *Records) View(ctx context.Context) (*etcd.Client, *registry.Snapshot, 
 func (rc *Records) Await(ctx context.Context, done func(*registry.Snapshot) bool) error {
 	changed, stop := controller.Listen(&rc.Changed)
 	defer stop()
-	for read := (*etcd.Client).Current; ; {
+	read := (*etcd.Client).Current // until one read has succeeded
+	for {
 		if c := rc.Client(); c != nil {
 			if s, err := read(c, ctx); err == nil {
-				if read = (*etcd.Client).View; done(s) {
+				if done(s) {
 					return nil
 				}
+				read = (*etcd.Client).View
 			}
 		}
 		select {

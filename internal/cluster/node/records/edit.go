@@ -37,8 +37,8 @@ type vmStore interface {
 	SaveVM(context.Context, *registry.Snapshot, client.VM) error
 }
 
-func edit(ctx context.Context, store vmStore, vm string, patience time.Duration, change func(*client.VM)) (client.VM, error) {
-	wait, cancel := context.WithTimeout(ctx, patience)
+func edit(ctx context.Context, store vmStore, vm string, timeout time.Duration, change func(*client.VM)) (client.VM, error) {
+	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var v client.VM
 	exists := true

@@ -111,7 +111,7 @@ func (rc *Records) AddEvent(ctx context.Context, c *etcd.Client, vm string, e cl
 	if err == nil && rc.Recorded != nil {
 		rc.Recorded(vm, e)
 	}
-	if item, is := newsOf(vm, e); is && err == nil && !rc.isMuted(item) {
+	if item, ok := newsOf(vm, e); ok && err == nil && !rc.isMuted(item) {
 		rc.News.Add(item)
 	}
 	return err

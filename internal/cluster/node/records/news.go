@@ -15,7 +15,7 @@ import (
 	"tandem/internal/host/control"
 )
 
-// newsQueue holds what has happened on this host until it is in the ledger.
+// newsQueue holds this host's items for notifications, until they are in the ledger of package notify.
 type newsQueue struct {
 	mu    sync.Mutex
 	items []notify.Item
@@ -75,10 +75,10 @@ func IsStopping(events []client.Event, now time.Time) bool {
 	return false
 }
 
-// changeTime is how soon after a request its VM has lost its backup, if the request takes a new one.
+// changeTime is how soon a VM loses its backup after a request that needs a new backup.
 const changeTime = 2 * time.Minute
 
-// IsChanging reports whether a VM's events show that it has just been asked for something that takes a new backup.
+// IsChanging reports whether a VM's events show that it has just been asked for a change that needs a new backup.
 func IsChanging(events []client.Event, now time.Time) bool {
 	return slices.ContainsFunc(events, func(e client.Event) bool {
 		return slices.Contains([]string{CauseNewBackup, CauseTestFailover, CauseMove}, e.Cause) && now.Sub(e.Time) < changeTime

@@ -23,7 +23,7 @@ import (
 type Records struct {
 	local *local.Host
 
-	set  atomic.Pointer[local.Settings] // nil: of no cluster yet
+	set  atomic.Pointer[local.Settings] // nil while this host is in no cluster
 	News newsQueue
 
 	// Recorded is told of each event that this host has recorded. It is set before the daemon runs, and may be nil.
@@ -38,8 +38,8 @@ type Records struct {
 	snap     *registry.Snapshot // the last view that was confirmed; it outlives the client
 	dump     *registry.Snapshot // the records on this host's drive, or nil
 	split    split.Decision     // of the last roll call
-	trouble  error              // why etcd is not followed
-	hindered error              // why this host can't take part yet
+	trouble  error              // why this host can't read etcd now
+	obstacle error              // why this host can't take part yet
 	votes    Votes
 	members  []etcd.Member // of the embedded etcd
 }
@@ -91,7 +91,7 @@ func (rc *Records) Seen() *registry.Snapshot {
 	return locked(rc, &rc.snap)
 }
 
-// Trouble returns why etcd is not followed, or nil if it is.
+// Trouble returns why this host can't read etcd now, or nil if it can.
 func (rc *Records) Trouble() error { return locked(rc, &rc.trouble) }
 
 // Votes returns the voters of etcd, as this host has last heard them.
@@ -118,8 +118,8 @@ func (rc *Records) whyDisconnected() error {
 	switch {
 	case rc.client != nil:
 		return nil
-	case rc.hindered != nil:
-		return rc.hindered
+	case rc.obstacle != nil:
+		return rc.obstacle
 	case rc.Settings() != nil:
 		return fmt.Errorf("this host's daemon has not reached etcd yet, at %s: try again in a moment; if this persists, tandem status says what to do", strings.Join(rc.Settings().EtcdURLs(), ", "))
 	}
@@ -129,14 +129,14 @@ func (rc *Records) whyDisconnected() error {
 // Newest is like Seen, but returns empty records instead of nil.
 func (rc *Records) Newest() *registry.Snapshot { return cmp.Or(rc.Seen(), &registry.Snapshot{}) }
 
-// Remember notes the records that this host has on its drive.
+// Remember notes the dump of the records that this host has on its drive.
 func (rc *Records) Remember(s *registry.Snapshot) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	rc.dump = s
 }
 
-// Remembered returns those records, or nil.
+// Remembered returns the dump of the records, or nil.
 func (rc *Records) Remembered() *registry.Snapshot { return locked(rc, &rc.dump) }
 
 // Last is like Newest, but falls back on the records on this host's drive.
@@ -151,20 +151,20 @@ func (rc *Records) SetSplit(d split.Decision) {
 	rc.split = d
 }
 
-// Split returns that outcome.
+// Split returns the outcome of the last roll call.
 func (rc *Records) Split() split.Decision { return locked(rc, &rc.split) }
 
 // ErrRemoved is the obstacle of a machine that the cluster has no record of.
 var ErrRemoved = errors.New("this host was removed from the cluster: to join again, run 'tandem cluster leave --yes' and then tandem cluster join")
 
 // Obstacle returns why this host cannot take part in its cluster, or nil.
-func (rc *Records) Obstacle() error { return locked(rc, &rc.hindered) }
+func (rc *Records) Obstacle() error { return locked(rc, &rc.obstacle) }
 
 // SetObstacle notes why this host cannot take part in its cluster yet.
 func (rc *Records) SetObstacle(err error) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
-	rc.hindered = err
+	rc.obstacle = err
 }
 
 // SetNewest notes a view that etcd has just confirmed.

@@ -14,36 +14,38 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
+// Digest returns the SHA-256 hash of b in hexadecimal.
 func Digest(b []byte) string {
 	sum := sha256.Sum256(b)
 	return hex.EncodeToString(sum[:])
 }
 
-// Behind lists the hosts that are up and do not have a current certificate yet. A daemon that has just reconnected has not
-// asked the witnesses yet, and counts them as up.
-func (rc *Records) Behind(s *registry.Snapshot, not func(client.Certificate) bool) (names []string) {
+// UpHostsWhere lists the hosts that are up and whose certificate matches. A daemon that has just reconnected has not asked the
+// witnesses yet, and counts them as up.
+func (rc *Records) UpHostsWhere(s *registry.Snapshot, matches func(client.Certificate) bool) (names []string) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	for _, h := range s.Nodes {
 		_, heard := s.Alive[h.Name]
-		if (heard || h.Witness && (rc.votes.Present == nil || rc.votes.Present[h.Name])) && not(h.Certificate) {
+		witnessUp := h.Witness && (rc.votes.Present == nil || rc.votes.Present[h.Name])
+		if (heard || witnessUp) && matches(h.Certificate) {
 			names = append(names, h.Name)
 		}
 	}
 	return names
 }
 
-// Calm reports whether one member of etcd may restart, because all answer and none is being removed. It stops waiting for that
-// after a while.
-func (rc *Records) Calm(s *registry.Snapshot) bool {
+// MayRestartMember reports whether one member of etcd may restart during a rotation, because all voters answer and none is being
+// removed. Once the rotation has lasted for a while, it allows the restart in any case.
+func (rc *Records) MayRestartMember(s *registry.Snapshot) bool {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
-	calm := true
+	stable := true
 	for name, heard := range rc.votes.Up {
 		_, stays := s.Node(name)
-		calm = calm && heard && stays
+		stable = stable && heard && stays
 	}
-	return calm || time.Since(s.Trust.Since) > rc.local.Calm
+	return stable || time.Since(s.Trust.Since) > rc.local.Calm
 }
 
 // Secrets returns the certificates of a VM's copies. The primary's host replaces them after each rotation, once no holder of
@@ -83,9 +85,10 @@ func (rc *Records) OpenSecret(text string) (string, error) { return rc.local.Ope
 func (rc *Records) Settled(s *registry.Snapshot) bool {
 	cas, err := certs.Parse(s.Trust.CA)
 	want := Digest(s.Trust.CA)
-	return err == nil && len(cas) == 1 && len(rc.Behind(s, func(c client.Certificate) bool { return c.Trusts != want })) == 0
+	return err == nil && len(cas) == 1 && len(rc.UpHostsWhere(s, func(c client.Certificate) bool { return c.Trusts != want })) == 0
 }
 
+// NewSecrets makes a CA and a certificate for the channel between a VM's copies. round is the number of the cluster's CA.
 func NewSecrets(vm string, round int) (s registry.Secrets, err error) {
 	ca, err := certs.NewCA("vm " + vm)
 	if err != nil {

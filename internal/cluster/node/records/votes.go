@@ -15,12 +15,11 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// Votes are the members of the embedded etcd that have a vote, by the names of their
-// hosts, and whether each was heard lately. An external etcd is its operator's
-// business: of it nothing is known.
+// Votes says which members of the embedded etcd have a vote, and which of them work. The maps are keyed by the names of the
+// hosts. Nothing is known about the members of an external etcd.
 type Votes struct {
 	External bool
-	Up       map[string]bool
+	Up       map[string]bool // all voters, and whether each was heard lately
 	Present  map[string]bool // members that are heard, spares too
 	Answers  map[string]bool // members that answer, even if they have no leader
 	Stuck    map[string]bool // members that answer, but store nothing new
@@ -36,8 +35,8 @@ func (v Votes) Enough() bool {
 	return v.Refuses == nil && (v.External || v.TwoSuffice || len(v.Up) >= registry.ArbiterVoters)
 }
 
-// Survives reports whether a majority of voters would still answer without any one of some hosts. With three voters of which
-// one is down, it would not.
+// Survives reports whether a majority of the voters would still answer after the loss of any single one of the given hosts. With
+// three voters of which one is down, it would not.
 func (v Votes) Survives(hosts ...string) bool {
 	if v.External {
 		return true
@@ -56,7 +55,7 @@ func (v Votes) Survives(hosts ...string) bool {
 	return true
 }
 
-// String says how many there are and who is silent.
+// String says how many voters there are, which of them are silent, and what to do about that.
 func (v Votes) String() string {
 	if v.Refuses != nil {
 		return v.refusal()
@@ -108,6 +107,7 @@ func (v Votes) refusal() string {
 	return text + ": space is freed automatically within a minute; if not, see the diagnostics of the daemon on etcd's leader"
 }
 
+// Trouble returns why etcd takes no writes, with the remedy, or nil.
 func (v Votes) Trouble() error {
 	if v.Refuses == nil {
 		return nil
@@ -143,7 +143,7 @@ func (v Votes) Endangered(in cluster.Instance) bool {
 	return !v.Survives(hosts...)
 }
 
-// Count makes votes of who is heard.
+// Count builds Votes from the members of etcd and the IDs of those that were heard.
 func Count(members []etcd.Member, heard map[uint64]bool, refuses error) Votes {
 	v := Votes{Up: map[string]bool{}, Present: map[string]bool{}, Refuses: refuses}
 	for _, m := range members {
@@ -162,7 +162,9 @@ func (rc *Records) SetVotes(ctx context.Context, now Votes, members []etcd.Membe
 	if ctx.Err() != nil {
 		return
 	}
-	if !now.External && !maps.Equal(rc.votes.Up, now.Up) || (now.Refuses == nil) != (rc.votes.Refuses == nil) {
+	votersChanged := !now.External && !maps.Equal(rc.votes.Up, now.Up)
+	refusalChanged := (now.Refuses == nil) != (rc.votes.Refuses == nil)
+	if votersChanged || refusalChanged {
 		rc.local.Log.Info(now.String())
 		defer rc.Changed.Raise()
 		defer rc.local.Kick()
@@ -210,7 +212,7 @@ func (rc *Records) ArbiterProblem() string {
 	return rc.votes.String()
 }
 
-// Fences reports whether a claim shuts out all copies of a VM. It does not reach a host that may have a quorum of its own.
+// Fences reports whether a claim shuts out all copies of a VM. A claim has no effect on a host that may have a quorum of its own.
 func (v Votes) Fences(in cluster.Instance) bool {
 	return !slices.ContainsFunc(in.Copies(), func(c cluster.Copy) bool { return slices.Contains(v.MayBeAlone, c.Host) })
 }

@@ -54,7 +54,7 @@ func TestWitnessIsBehind(t *testing.T) {
 		behind  int
 	}{"not asked yet": {nil, 1}, "up": {map[string]bool{"w": true}, 1}, "down": {map[string]bool{"w": false}, 0}} {
 		rc := &Records{votes: Votes{Present: c.present}}
-		if got := rc.Behind(s, func(client.Certificate) bool { return true }); len(got) != c.behind {
+		if got := rc.UpHostsWhere(s, func(client.Certificate) bool { return true }); len(got) != c.behind {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -18,19 +18,20 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// Advise returns what an operator should do first, or nil. It waits for nothing.
+// Advise returns what an operator should do first, or nil. It does not block.
 func (r *Rescuer) Advise() *client.Advice {
 	set, trouble := r.Records.Settings(), r.Records.Trouble()
+	lacksQuorum := r.Records.Obstacle() == nil && (r.Records.Client() == nil || records.Silent(trouble))
 	var a *client.Advice
 	switch view := r.Health.Current(); {
 	case set == nil || r.Health.IsStarting() || errors.Is(r.Records.Obstacle(), records.ErrRemoved):
 		return nil
 	case view != nil:
 		a = r.adviseWithRecords(view)
-	case set.Embedded && !set.Witness && r.Records.Obstacle() == nil && (r.Records.Client() == nil || records.Silent(trouble)):
+	case set.Embedded && !set.Witness && lacksQuorum:
 		a = r.adviseAlone()
 	case errors.Is(trouble, etcd.ErrForgot) && !set.Witness:
-		a = &client.Advice{Down: r.idleHere(r.Records.Last()), Command: "tandem cluster confirm",
+		a = &client.Advice{Down: r.unservedVMs(r.Records.Last()), Command: "tandem cluster confirm",
 			Text: "The cluster's records have gone back to an earlier state. Make sure with tandem list on each server that no VM runs twice, and then run"}
 	}
 	if split := r.Records.Split().Split; split != "" {
@@ -43,55 +44,58 @@ func (r *Rescuer) Advise() *client.Advice {
 	return a
 }
 
-// idleHere lists the VMs that should run, and that neither this host nor one that it can hear serves.
-func (r *Rescuer) idleHere(s *registry.Snapshot) (vms []string) {
+// unservedVMs lists the VMs that should run, and that are served neither by this host nor by a host that it can hear.
+func (r *Rescuer) unservedVMs(s *registry.Snapshot) (vms []string) {
 	for _, v := range s.VMs {
 		p, here := r.Table.ReplicaOf(v.Name)
-		if shouldRun(s, v) && !(here && (serves(p) || follows(p))) && !slices.Contains(r.Records.Split().Served, v.Name) {
+		isServed := here && (serves(p) || hearsPrimary(p)) || slices.Contains(r.Records.Split().Served, v.Name)
+		if shouldRun(s, v) && !isServed {
 			vms = append(vms, v.Name)
 		}
 	}
 	return vms
 }
 
-// silentMachines lists those that this host needs for a quorum, or that may have its VMs, and that don't answer.
+// silentMachines lists the machines that don't answer, and that this host needs for a quorum or that may be running its VMs.
 func (r *Rescuer) silentMachines(s *registry.Snapshot) (names []string) {
 	for _, h := range s.Nodes {
-		if h.Name != r.Records.Self() && (h.Dead == "" || r.Member.HasSeat(h.Name) || !r.Member.HasLog()) && !slices.Contains(r.Records.Split().Heard, h.Name) && !r.Records.Votes().Answers[h.Name] {
+		matters := h.Dead == "" || r.Member.HasSeat(h.Name) || !r.Member.HasLog()
+		answers := slices.Contains(r.Records.Split().Heard, h.Name) || r.Records.Votes().Answers[h.Name]
+		if h.Name != r.Records.Self() && matters && !answers {
 			names = append(names, h.Name)
 		}
 	}
 	return names
 }
 
-// adviseAlone is for a server that has no quorum.
+// adviseAlone returns the advice for a server that has no quorum.
 func (r *Rescuer) adviseAlone() *client.Advice {
 	s := r.Records.Last()
-	silent, idle := r.silentMachines(s), r.idleHere(s)
+	silent, unserved := r.silentMachines(s), r.unservedVMs(s)
 	switch seen := r.Member.SeenOnLAN(silent); {
 	case len(s.Nodes) == 0:
 		return nil
 	case len(silent) == 0:
-		return r.noteServed(&client.Advice{Down: idle, Text: "All machines answer, but this host has no quorum with them. If that lasts for more than a minute, run tandem doctor on each."})
+		return r.noteServed(&client.Advice{Down: unserved, Text: "All machines answer, but this host has no quorum with them. If that lasts for more than a minute, run tandem doctor on each."})
 	case r.Table.IsFencing():
-		return &client.Advice{Down: idle, Text: "tandem is switching " + r.Health.FenceOrder().Host + " off through its fence device. Ask again in half a minute."}
+		return &client.Advice{Down: unserved, Text: "tandem is switching " + r.Health.FenceOrder().Host + " off through its fence device. Ask again in half a minute."}
 	case len(seen) > 0 && r.Health.JustLostEtcd(time.Now()): // those answers may be from before the failure
 		return justLost(nil, silent)
 	case len(seen) > 0:
 		a := stillOn(seen)
-		if len(idle) > 0 {
-			a.Text = "This host does not serve " + strings.Join(idle, ", ") + ". " + a.Text
+		if len(unserved) > 0 {
+			a.Text = "This host does not serve " + strings.Join(unserved, ", ") + ". " + a.Text
 		}
 		return r.noteServed(a)
 	case r.Health.LacksLAN():
 		return &client.Advice{Text: "This host reaches nothing on the LAN, so the other machines may well be running: check the switch and this host's cable."}
 	case r.Health.JustLostEtcd(time.Now()):
-		return justLost(idle, silent)
+		return justLost(unserved, silent)
 	}
-	return r.noteServed(confirmOff(idle, silent))
+	return r.noteServed(confirmOff(unserved, silent))
 }
 
-// noteServed begins an advice with the VMs that are served all the same.
+// noteServed puts the VMs that this host still serves at the beginning of the advice.
 func (r *Rescuer) noteServed(a *client.Advice) *client.Advice {
 	var vms []string
 	for _, p := range r.Table.Replicas() {
@@ -99,7 +103,8 @@ func (r *Rescuer) noteServed(a *client.Advice) *client.Advice {
 			vms = append(vms, p.VM)
 		}
 	}
-	if slices.Sort(vms); len(vms) > 0 {
+	slices.Sort(vms)
+	if len(vms) > 0 {
 		a.Text = "This host serves " + strings.Join(vms, ", ") + ". " + a.Text
 	}
 	return a
@@ -119,7 +124,7 @@ func confirmOff(down, silent []string) *client.Advice {
 		Text: fmt.Sprintf("There is no answer from %s. Bring back what is missing. If it is really off and stays off, run", strings.Join(silent, " and "))}
 }
 
-// adviseWithRecords is for the first VM that is down.
+// adviseWithRecords returns the advice for the first VM that is down, and prefers advice that has a command.
 func (r *Rescuer) adviseWithRecords(view *judge.View) (a *client.Advice) {
 	var down []string
 	for _, i := range view.VMs {

@@ -21,7 +21,9 @@ import (
 func (r *Rescuer) forecast(s *registry.Snapshot, off []string, quorum bool) []client.Forecast {
 	list := []client.Forecast{}
 	for _, v := range s.VMs {
-		if o := r.forecastOf(s, v, off, quorum); o.Fate != "" && !(quorum && o.Fate == client.FateRuns) {
+		o := r.forecastOf(s, v, off, quorum)
+		unaffected := quorum && o.Fate == client.FateRuns
+		if o.Fate != "" && !unaffected {
 			list = append(list, o)
 		}
 	}
@@ -35,22 +37,23 @@ func shouldRun(s *registry.Snapshot, v client.VM) bool {
 	return v.Power && !v.Deleted && !isOff
 }
 
-// serves reports whether a copy's outputs leave.
+// serves reports whether a copy is a primary whose outputs are released.
 func serves(p processes.Replica) bool {
 	return p.Status.Role == observe.RolePrimary && p.Status.State != control.Claiming
 }
 
-// follows reports whether a backup still hears its primary.
-func follows(p processes.Replica) bool { return p.Status.State == control.Replaying }
+// hearsPrimary reports whether a backup still hears its primary.
+func hearsPrimary(p processes.Replica) bool { return p.Status.State == control.Replaying }
 
-// forecastOf returns no Fate for a VM that should not run.
+// forecastOf says what becomes of one VM. The Fate is empty for a VM that should not run.
 func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, quorum bool) client.Forecast {
 	self, cl := r.Records.Self(), s.Claims[v.Name]
-	forecast := func(is client.Fate, host, format string, args ...any) client.Forecast {
-		return client.Forecast{VM: v.Name, Fate: is, Host: host, Text: fmt.Sprintf(format, args...)}
+	forecast := func(fate client.Fate, host, format string, args ...any) client.Forecast {
+		return client.Forecast{VM: v.Name, Fate: fate, Host: host, Text: fmt.Sprintf(format, args...)}
 	}
 	left := r.serversLeft(s, off, quorum)
-	lost := cmp.Or(strings.Join(slices.DeleteFunc(slices.Clone(off), func(name string) bool { h, _ := s.Node(name); return h.Witness }), " or "), "another server")
+	isWitness := func(name string) bool { h, _ := s.Node(name); return h.Witness }
+	lost := cmp.Or(strings.Join(slices.DeleteFunc(slices.Clone(off), isWitness), " or "), "another server")
 	p, here := r.Table.ReplicaOf(v.Name)
 	switch host, isPrimary := liveCopy(s, v, left, self); {
 	case here && serves(p):
@@ -59,7 +62,7 @@ func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, qu
 		return forecast(client.FateRuns, host, "keeps running on %s", host)
 	case !shouldRun(s, v):
 		return client.Forecast{}
-	case here && p.Status.State != control.Receiving && !r.IsBehind(v.Name), quorum && host != "":
+	case here && p.Status.State != control.Receiving && !r.IsLeftBehind(v.Name), quorum && host != "":
 		if here {
 			host = self
 		}
@@ -72,7 +75,9 @@ func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, qu
 	case len(specs.ReplicatedDisks(v.Spec)) == 0:
 		return forecast(client.FateRestarts, preferred(s, left), "boots again")
 	}
-	if current := among(observe.CurrentHosts(s, v), left); quorum && len(current) > 0 && !(cl.Reserved && slices.Contains(off, cl.Node)) {
+	current := among(observe.CurrentHosts(s, v), left)
+	mayHaveContinued := cl.Reserved && slices.Contains(off, cl.Node) // the lost server has held the tie-breaker
+	if quorum && len(current) > 0 && !mayHaveContinued {
 		host := preferred(s, current)
 		return forecast(client.FateRestarts, host, "boots again on %s, whose disks are current", host)
 	}
@@ -92,10 +97,12 @@ func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, qu
 	}
 }
 
-// serversLeft lists the servers that are up.
+// serversLeft lists the servers that are up and not in off. Without a quorum, only this server is known to be up.
 func (r *Rescuer) serversLeft(s *registry.Snapshot, off []string, quorum bool) (left []string) {
 	for _, h := range s.Nodes {
-		if _, up := s.Alive[h.Name]; !h.Witness && !slices.Contains(off, h.Name) && (h.Name == r.Records.Self() || up && quorum) {
+		_, up := s.Alive[h.Name]
+		isKnownUp := h.Name == r.Records.Self() || up && quorum
+		if isKnownUp && !h.Witness && !slices.Contains(off, h.Name) {
 			left = append(left, h.Name)
 		}
 	}

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rescue is tandem cluster dead, the one command for an emergency, and the advice that leads an operator to it.
+// Package rescue implements tandem cluster dead, the one command for an emergency, and the advice that leads an operator to it.
 //
-// It decides nothing about safety by itself. It forecasts what other parts will do (forecast.go), and calls them in order.
-// Each step can be repeated, so the same command finishes one that a crash has interrupted.
+// The package makes no decision about safety: package member and the planner do. It forecasts what they will do (forecast.go),
+// and calls them in order. Each step can be repeated, so running the command again finishes a run that a crash has interrupted.
 package rescue
 
 import (
@@ -39,11 +39,11 @@ type Rescuer struct {
 	Table   *processes.Table
 	Health  *health.Monitor
 
-	IsBehind func(vm string) bool // see ties.Controller
+	IsLeftBehind func(vm string) bool // see ties.Controller
 }
 
 const (
-	// maxOff is more machines than etcd has members.
+	// maxOff limits the machines in one request. It is more than etcd can have members.
 	maxOff = 16
 	// stepTime bounds each step after the quorum is back.
 	stepTime = 30 * time.Second
@@ -54,7 +54,7 @@ func (r *Rescuer) Dead(ctx context.Context, q client.DeadRequest) (answer client
 	if len(q.Off) == 0 || len(q.Off) > maxOff {
 		return answer, api.Refuse("off: name 1 to %d machines that are off", maxOff)
 	}
-	if answer, err = r.foresee(ctx, q); err != nil || q.DryRun {
+	if answer, err = r.preview(ctx, q); err != nil || q.DryRun {
 		return answer, err
 	}
 	ctx = context.WithoutCancel(ctx) // a lost terminal must not leave the steps half done
@@ -85,8 +85,8 @@ func mayBootStale(q client.DeadRequest, vm string) bool {
 	return q.FromStale && (len(q.StaleVMs) == 0 || slices.Contains(q.StaleVMs, vm))
 }
 
-// foresee makes all checks, and changes nothing.
-func (r *Rescuer) foresee(ctx context.Context, q client.DeadRequest) (answer client.Rescue, _ error) {
+// preview makes all checks and the forecast, and changes nothing.
+func (r *Rescuer) preview(ctx context.Context, q client.DeadRequest) (answer client.Rescue, _ error) {
 	if r.Records.Settings() == nil {
 		_, err := r.Records.Connected()
 		return answer, err
@@ -122,10 +122,11 @@ func (r *Rescuer) foresee(ctx context.Context, q client.DeadRequest) (answer cli
 func (r *Rescuer) awaitRecords(ctx context.Context) (s *registry.Snapshot, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*local.FindTime)
 	defer cancel()
-	return s, r.Records.Retry(ctx, func(_ *etcd.Client, now *registry.Snapshot) error { s = now; return nil })
+	err = r.Records.Retry(ctx, func(_ *etcd.Client, now *registry.Snapshot) error { s = now; return nil })
+	return s, err
 }
 
-// change repeats a change of a host while it collides with the daemons' own.
+// change changes a host's record, and retries while that conflicts with the daemons' own writes.
 func (r *Rescuer) change(ctx context.Context, host string, q client.NodeChange) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
@@ -144,7 +145,7 @@ func (r *Rescuer) markDead(ctx context.Context, q client.DeadRequest) error {
 	return nil
 }
 
-// endMaintenance lets the servers take VMs again that are needed for one, and were evacuated.
+// endMaintenance ends the maintenance of each server that the forecasts need for a VM.
 func (r *Rescuer) endMaintenance(ctx context.Context, forecasts []client.Forecast) error {
 	for _, h := range r.Records.Last().Nodes {
 		if needed := slices.ContainsFunc(forecasts, func(o client.Forecast) bool { return o.Host == h.Name && o.Fate != client.FateRuns }); needed && isInMaintenance(h) {
@@ -177,7 +178,7 @@ func (r *Rescuer) start(ctx context.Context, o client.Forecast, off []string) cl
 			o.Text = "boots from the copy on " + now.Host + ", which was last written at " + observe.WrittenAt(s.Storage[now.Host].VMs[v.Name].Written) + "; a newer copy is set aside when it returns"
 			_, err := r.Drives.StartStale(ctx, v.Name, client.StaleStartRequest{Host: now.Host, AcceptLoss: true})
 			if failure := new(client.Failure); errors.As(err, failure) && failure.Code != http.StatusNotFound {
-				return errors.New(err.Error()) // the records may still list a copy that has ended
+				return errors.New(err.Error()) // drop the error's type so that Retry continues: the records may still list a copy that has ended
 			}
 			return err
 		case now.Fate != client.FateRuns && now.Fate != "":
@@ -191,7 +192,8 @@ func (r *Rescuer) start(ctx context.Context, o client.Forecast, off []string) cl
 	return o
 }
 
-// isUnreported reports whether the records still call this host's copies current, after it has begun to doubt them.
+// isUnreported reports whether the records still call this host's disks current, although this host has marked them as possibly
+// stale.
 func (r *Rescuer) isUnreported(s *registry.Snapshot, v client.VM) bool {
 	self := r.Records.Self()
 	return slices.Contains(observe.CurrentHosts(s, v), self) && len(r.Storage.Files(v.Name).Doubted) > 0

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rollcall asks the other servers how they stand, and answers them. It needs no quorum and no certificate, because
-// machines know each other by the keys of package keyring. Package split draws the conclusions.
+// Package rollcall asks the other servers which history they are in (split.Standing), and answers the same question. It needs no
+// quorum and no certificate, because machines know each other by the keys of package keyring. Package split draws the
+// conclusions.
 package rollcall
 
 import (
@@ -27,9 +28,9 @@ const Route = "roll-call"
 
 const (
 	answerTime = 2 * time.Second
-	// CallLife is how long the call of a machine counts that can't be asked back.
+	// CallLife is how long an incoming call counts as an answer, for a machine that can't be called back, such as a witness.
 	CallLife = 4 * time.Second
-	// maxCallers bounds those machines.
+	// maxCallers limits how many such machines are remembered.
 	maxCallers = 32
 )
 
@@ -41,10 +42,10 @@ type Caller struct {
 	own     func() split.Standing
 
 	mu    sync.Mutex
-	calls map[string]heard // by key: the witnesses and strangers that have called
+	calls map[string]recentCall // by key: the witnesses and strangers that have called
 }
 
-type heard struct {
+type recentCall struct {
 	split.Report
 	at time.Time
 }
@@ -60,28 +61,28 @@ type answer struct {
 	Standing split.Standing `json:"standing,omitzero"`
 }
 
-// verdict is what the server that answers takes the caller for.
+// verdict is how the answering server classifies the caller.
 type verdict string
 
 const (
 	known    verdict = "known"
 	stranger verdict = "stranger"
 	removed  verdict = "removed"
-	refused  verdict = "refused" // it was removed, and has gone on in a cluster of its own
+	refused  verdict = "refused" // the caller was removed, and has continued in a cluster of its own
 )
 
 // New returns a Caller. own describes this machine.
 func New(lh *local.Host, rc *records.Records, ring *keyring.Keyring, own func() split.Standing) *Caller {
-	return &Caller{local: lh, records: rc, keyring: ring, own: own, calls: map[string]heard{}}
+	return &Caller{local: lh, records: rc, keyring: ring, own: own, calls: map[string]recentCall{}}
 }
 
-// Server is one that a roll call asks.
+// Server is a server that a roll call asks.
 type Server struct {
 	keyring.Machine
 	Stranger bool // only a cluster backup names it
 }
 
-// Servers lists those of this cluster and of the clusters that it was recovered from, including the removed ones.
+// Servers lists the servers of this cluster and of the clusters that it was recovered from, including the removed ones.
 func (c *Caller) Servers(h split.History) (list []Server) {
 	state, s := c.keyring.State(), c.records.Last()
 	for _, m := range state.Machines {
@@ -92,7 +93,9 @@ func (c *Caller) Servers(h split.History) (list []Server) {
 	for _, o := range s.Origins {
 		for _, m := range o.Machines {
 			_, isKnown := state.Find(m.Key)
-			if _, replaced := s.Node(m.Name); m.Join != "" && m.Key != c.keyring.Public() && !isKnown && !replaced {
+			_, replaced := s.Node(m.Name)
+			isOtherServer := m.Join != "" && m.Key != c.keyring.Public()
+			if isOtherServer && !isKnown && !replaced {
 				list = append(list, Server{keyring.Machine{Machine: m, Cluster: o.Cluster}, true})
 			}
 		}
@@ -100,7 +103,7 @@ func (c *Caller) Servers(h split.History) (list []Server) {
 	return list
 }
 
-// Ask asks some servers at once. It returns their answers, and the recent calls of machines that can't be asked.
+// Ask asks some servers concurrently. It returns their answers, and the recent calls of machines that can't be asked.
 func (c *Caller) Ask(ctx context.Context, self split.Standing, servers []Server) (reports []split.Report) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
@@ -132,7 +135,7 @@ func (c *Caller) Ask(ctx context.Context, self split.Standing, servers []Server)
 func (c *Caller) Callers() map[string]split.Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.calls, func(_ string, h heard) bool { return time.Since(h.at) > CallLife })
+	maps.DeleteFunc(c.calls, func(_ string, h recentCall) bool { return time.Since(h.at) > CallLife })
 	recent := map[string]split.Report{}
 	for key, h := range c.calls {
 		recent[key] = h.Report
@@ -160,17 +163,18 @@ func (c *Caller) ask(ctx context.Context, self split.Standing, to Server) (r spl
 	r.Name = to.Name
 	switch isOut := a.Verdict == removed; {
 	case a.Verdict == refused, isOut && (to.Removed || to.Stranger):
-		r.Tie = split.Estranged
+		r.Relation = split.Estranged
 	case isOut:
-		r.Tie = split.Expelled
+		r.Relation = split.Expelled
 	case !isValid(a.Standing) || !a.Standing.History.Related(self.History):
 		return r, false
 	case to.Removed:
-		r.Tie = split.Estranged
+		r.Relation = split.Estranged
 		return r, a.Standing.History.Decided.After(self.History.Decided)
 	default:
-		if r.Standing, r.Name, r.Witness = a.Standing, to.Name, false; a.Verdict != known || to.Stranger {
-			r.Tie = split.Stranger
+		r.Standing, r.Name, r.Witness = a.Standing, to.Name, false
+		if a.Verdict != known || to.Stranger {
+			r.Relation = split.Stranger
 		}
 	}
 	return r, true
@@ -209,14 +213,15 @@ func (c *Caller) Answer(r *http.Request) (any, error) {
 	switch {
 	case !self.History.Related(q.History):
 	case isKnown && !m.Removed:
-		if q.Name, q.Witness = m.Name, true; m.Witness {
+		if m.Witness { // a witness has no port, so its call stands in for an answer
+			q.Name, q.Witness = m.Name, true
 			c.note(key, split.Report{Standing: q.Standing})
 		}
 		return answer{known, self}, nil
 	case isKnown && self.History.Covers(q.History.Cluster) && !q.History.Decided.After(self.History.Decided):
 		return answer{Verdict: removed}, nil
 	case (!isKnown || !self.History.Covers(q.History.Cluster)) && c.isVouched(key, q, self.History):
-		c.note(key, split.Report{Standing: outline(q.Standing), Tie: split.Stranger})
+		c.note(key, split.Report{Standing: outline(q.Standing), Relation: split.Stranger})
 		return answer{stranger, outline(self)}, nil
 	case isKnown:
 		return answer{Verdict: refused}, nil
@@ -226,17 +231,19 @@ func (c *Caller) Answer(r *http.Request) (any, error) {
 
 var errUnknown = api.Failf(http.StatusForbidden, "only machines that have been in this cluster may make this request")
 
-// isVouched reports whether a cluster backup joins a caller and this machine.
+// isVouched reports whether a cluster backup connects the caller with this machine.
 func (c *Caller) isVouched(key string, q call, own split.History) bool {
 	return slices.ContainsFunc(c.records.Last().Origins, func(o client.Origin) bool { return keyring.Lists(o, key) }) ||
 		slices.ContainsFunc(append([]string{own.Cluster}, own.Origins...), func(cluster string) bool { return c.keyring.IsVouched(cluster, q.Vouchers[cluster]) })
 }
 
 func (c *Caller) note(key string, r split.Report) {
-	if recent := c.Callers(); r.Name != "" && (len(recent) < maxCallers || recent[key].Name != "" || r.Tie == split.Known) {
+	recent := c.Callers()
+	hasRoom := len(recent) < maxCallers || recent[key].Name != ""
+	if r.Name != "" && (hasRoom || r.Relation == split.Known) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.calls[key] = heard{r, time.Now()}
+		c.calls[key] = recentCall{r, time.Now()}
 	}
 }
 
@@ -252,7 +259,7 @@ func (c *Caller) Admitted(r *http.Request) (client.Machine, error) {
 	return m.Machine, nil
 }
 
-// outline is as much of a standing as a stranger learns.
+// outline reduces a standing to what a stranger may learn.
 func outline(s split.Standing) split.Standing {
 	o := split.Standing{Name: s.Name, Witness: s.Witness, History: s.History}
 	for _, v := range s.VMs {

@@ -25,8 +25,9 @@ import (
 // askTime is how long the other server may take to answer.
 const askTime = time.Second
 
-// termedPromise is the answer to a request that has a term. No VM can have the name of one of its fields.
-type termedPromise struct {
+// promiseWithTerm is the answer to a request that has a term. Its keys are not valid names of VMs, so it can't be mistaken for
+// the answer of release 0.9.
+type promiseWithTerm struct {
 	Term   tiebreak.Term             `json:"@term"`
 	Claims map[string]registry.Claim `json:"@claims"`
 }
@@ -34,14 +35,14 @@ type termedPromise struct {
 var errOrdering = api.Refuse("this server has given the order to switch the other off")
 
 // Promise answers the other server's request for a promise.
-func (k *Controller) Promise(_ context.Context, query url.Values) (any, error) {
+func (ct *Controller) Promise(_ context.Context, query url.Values) (any, error) {
 	term, err := parseTerm(query)
 	if err != nil {
 		return nil, err
 	}
 	var p tiebreak.Promise
 	granted := false
-	switch err := k.step(func(s *tiebreak.Server, now tiebreak.Time) { p, granted = s.Promise(now, term) }); {
+	switch err := ct.step(func(s *tiebreak.Server, now tiebreak.Time) { p, granted = s.Promise(now, term) }); {
 	case err != nil:
 		return nil, err
 	case !granted:
@@ -49,7 +50,7 @@ func (k *Controller) Promise(_ context.Context, query url.Values) (any, error) {
 	case len(query) == 0:
 		return p.Claims, nil
 	}
-	return termedPromise(p), nil
+	return promiseWithTerm(p), nil
 }
 
 func parseTerm(query url.Values) (tiebreak.Term, error) {
@@ -66,33 +67,33 @@ func parseTerm(query url.Values) (tiebreak.Term, error) {
 }
 
 // Waive answers the other server's request to be freed from its promise about a VM.
-func (k *Controller) Waive(_ context.Context, vm string) (struct{}, error) {
+func (ct *Controller) Waive(_ context.Context, vm string) (struct{}, error) {
 	granted := false
-	err := k.step(func(s *tiebreak.Server, now tiebreak.Time) { granted = s.Waive(now, vm) })
+	err := ct.step(func(s *tiebreak.Server, now tiebreak.Time) { granted = s.Waive(now, vm) })
 	if err == nil && !granted {
 		err = errOrdering
 	}
 	return struct{}{}, err
 }
 
-func (k *Controller) askWaiver(ctx context.Context, other client.Node, vm string) error {
+func (ct *Controller) askWaiver(ctx context.Context, other client.Node, vm string) error {
 	if other.Name == "" {
 		return errNoCluster
 	}
-	return k.Peers.AskPeer(ctx, other, askTime, "DELETE", "promise/"+vm, nil, nil)
+	return ct.Peers.AskPeer(ctx, other, askTime, "DELETE", "promise/"+vm, nil, nil)
 }
 
-func (k *Controller) askPromise(ctx context.Context, other client.Node, t tiebreak.Term) tiebreak.Outcome {
+func (ct *Controller) askPromise(ctx context.Context, other client.Node, t tiebreak.Term) tiebreak.Outcome {
 	if other.Name == "" {
 		return tiebreak.Outcome{Failed: true}
 	}
-	if k.peer == nil || k.peerAt != other.Join {
-		k.peer, k.peerAt = k.Peers.PeerClient(other, askTime), other.Join
+	if ct.peer == nil || ct.peerAt != other.Join {
+		ct.peer, ct.peerAt = ct.Peers.PeerClient(other, askTime), other.Join
 	}
 	var answer json.RawMessage
 	path := fmt.Sprintf("promise?turn=%dns&promise=%dns", t.Turn, t.Promise)
-	if err := k.Peers.AskBy(ctx, k.peer, other, "POST", path, nil, &answer); err != nil {
-		k.hurry()
+	if err := ct.Peers.AskBy(ctx, ct.peer, other, "POST", path, nil, &answer); err != nil {
+		ct.hurry()
 		return tiebreak.Outcome{Failed: true, Silent: !isSignOfLife(err)}
 	}
 	p, err := parsePromise(answer, t)
@@ -100,7 +101,7 @@ func (k *Controller) askPromise(ctx context.Context, other client.Node, t tiebre
 }
 
 func parsePromise(answer []byte, asked tiebreak.Term) (tiebreak.Promise, error) {
-	var p termedPromise
+	var p promiseWithTerm
 	switch err := json.Unmarshal(answer, &p); {
 	case err != nil:
 		return tiebreak.Promise{}, err
@@ -110,12 +111,14 @@ func parsePromise(answer []byte, asked tiebreak.Term) (tiebreak.Promise, error) 
 		return tiebreak.Promise{}, errors.New("the other server has answered with another term")
 	}
 	old := tiebreak.Promise{Term: tiebreak.OldTerm}
-	return old, json.Unmarshal(answer, &old.Claims)
+	err := json.Unmarshal(answer, &old.Claims)
+	return old, err
 }
 
 // isSignOfLife reports whether a request has failed in a way that needs a running kernel at the other end.
 func isSignOfLife(err error) bool {
 	var op *net.OpError
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) || errors.As(err, new(client.Failure)) ||
-		errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, &op) && op.Op == "remote error"
+	fromKernel := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
+	fromTLS := errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, &op) && op.Op == "remote error"
+	return fromKernel || fromTLS || errors.As(err, new(client.Failure))
 }

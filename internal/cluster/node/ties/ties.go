@@ -1,7 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package ties runs the tie-breaker in the daemon. It tells a tiebreak.Server what this host sees, and carries out its actions.
-// Package tiebreak has the rules.
+// Package tiebreak has the rules, and argues why they are safe.
+//
+// That argument assumes three things, which this package provides:
+//
+//  1. The server's state is stored before a promise is answered, and before a Release or a SwitchOff begins (step, begin).
+//     So a daemon that restarts keeps the promises of the last one.
+//  2. The use of a reservation is stored before the primary learns of it (give). So a reservation that was used is never released.
+//  3. A claim is replaced only if etcd still has the claim that the last Read has found (write).
 package ties
 
 import (
@@ -36,19 +43,19 @@ type Parts struct {
 	SurvivingClaims func(vm string, cl registry.Claim) []registry.Claim
 }
 
-// Controller is the controller of the tie-breaker.
+// Controller runs this server's tiebreak.Server.
 type Controller struct {
 	Parts
-	telling sync.Mutex // is held while toldFile is written
+	lastOrderMu sync.Mutex // is held while lastOrderFile is written
 	// Due is raised when Keep should run before its period is over.
 	Due controller.Signal
 
 	dir        etcd.TieDir
 	began      time.Time
-	uptime     time.Duration // at that time
+	uptime     time.Duration // of the host, at began
 	stepped    controller.Signal
-	lookout    lookout
-	complaints sync.Map // of the last error's text, by VM
+	poller     statusPoller
+	lastErrors sync.Map // of the last error's text, by VM
 
 	peer   *http.Client // only AskPromise uses these two, and one runs at a time
 	peerAt string
@@ -58,7 +65,7 @@ type Controller struct {
 	mu     sync.Mutex
 	server *tiebreak.Server // nil until this host has a name
 	used   map[string]registry.Claim
-	memory memory
+	saved  savedState
 	stored storedFiles
 	agent  agent
 }
@@ -69,69 +76,69 @@ func NewController(p Parts) *Controller {
 }
 
 // timeOf converts a time of this process. The zero time stays zero.
-func (k *Controller) timeOf(t time.Time) tiebreak.Time {
+func (ct *Controller) timeOf(t time.Time) tiebreak.Time {
 	if t.IsZero() {
 		return 0
 	}
-	return tiebreak.Time(k.uptime + t.Sub(k.began))
+	return tiebreak.Time(ct.uptime + t.Sub(ct.began))
 }
 
 var errNoCluster = errors.New("this host is in no cluster")
 
-// step tells the server of an event, and stores what it must remember. Nothing may rely on the event if that fails.
-func (k *Controller) step(event func(*tiebreak.Server, tiebreak.Time)) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.stepLocked(event)
+// step passes an event to the tiebreak.Server, and stores its state. If that fails, the caller must not act on the event.
+func (ct *Controller) step(event func(*tiebreak.Server, tiebreak.Time)) error {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	return ct.stepLocked(event)
 }
 
-func (k *Controller) stepLocked(event func(*tiebreak.Server, tiebreak.Time)) error {
-	now, name := k.timeOf(time.Now()), k.Records.Self()
+func (ct *Controller) stepLocked(event func(*tiebreak.Server, tiebreak.Time)) error {
+	now, name := ct.timeOf(time.Now()), ct.Records.Self()
 	if name == "" {
 		return errNoCluster
 	}
-	if k.server == nil || k.server.Name() != name {
-		k.server = tiebreak.New(name, now, k.memory.Memory, k.used)
+	if ct.server == nil || ct.server.Name() != name {
+		ct.server = tiebreak.New(name, now, ct.saved.SavedState, ct.used)
 	}
-	event(k.server, now)
-	defer k.stepped.Raise()
-	k.memory.Memory = k.server.Memory()
-	return k.store()
+	event(ct.server, now)
+	defer ct.stepped.Raise()
+	ct.saved.SavedState = ct.server.SavedState()
+	return ct.store()
 }
 
 // act is step, and also begins the actions that are due.
-func (k *Controller) act(ctx context.Context, event func(*tiebreak.Server, tiebreak.Time)) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (ct *Controller) act(ctx context.Context, event func(*tiebreak.Server, tiebreak.Time)) error {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
 	var actions []tiebreak.Action
-	unstored := k.stepLocked(func(s *tiebreak.Server, now tiebreak.Time) { event(s, now); actions = s.Actions() })
+	storeErr := ct.stepLocked(func(s *tiebreak.Server, now tiebreak.Time) { event(s, now); actions = s.Actions() })
 	for _, a := range actions {
-		work := k.begin(ctx, a, unstored)
-		k.Local.Go(func() {
+		work := ct.begin(ctx, a, storeErr)
+		ct.Local.Go(func() {
 			if o := work(); ctx.Err() == nil {
-				_ = k.act(ctx, func(s *tiebreak.Server, now tiebreak.Time) { s.Done(now, a, o) }) // Keep reports a file that can't be written
+				_ = ct.act(ctx, func(s *tiebreak.Server, now tiebreak.Time) { s.Done(now, a, o) }) // Keep reports a file that can't be written
 			}
 		})
 	}
-	return unstored
+	return storeErr
 }
 
-// Keep is the pass of the controller.
-func (k *Controller) Keep(ctx context.Context) error {
-	if k.Records.Self() == "" {
+// Keep is one pass of the controller: it observes this host, and begins the actions that are due.
+func (ct *Controller) Keep(ctx context.Context) error {
+	if ct.Records.Self() == "" {
 		return nil
 	}
-	sight := k.look()
-	return k.act(ctx, func(s *tiebreak.Server, now tiebreak.Time) {
-		sight.Device = k.aim()
+	sight := ct.look()
+	return ct.act(ctx, func(s *tiebreak.Server, now tiebreak.Time) {
+		sight.Device = ct.targetDevice()
 		s.See(now, sight)
 		if pause, timely := s.Outlook(); sight.Device.Ready {
-			k.Devices.SetOutlook(time.Duration(pause).Round(time.Second), !timely)
+			ct.Devices.SetOutlook(time.Duration(pause).Round(time.Second), !timely)
 		} else {
-			k.Devices.SetOutlook(0, false)
+			ct.Devices.SetOutlook(0, false)
 		}
 		if s.IsHurried(now) {
-			k.hurry()
+			ct.hurry()
 		}
 	})
 }
@@ -140,8 +147,8 @@ func (k *Controller) Keep(ctx context.Context) error {
 const hurryEvery = 100 * time.Millisecond
 
 // hurry asks for a pass at the next multiple of hurryEvery, so that further calls add no passes.
-func (k *Controller) hurry() {
-	time.AfterFunc(time.Until(time.Now().Truncate(hurryEvery).Add(hurryEvery)), k.Due.Raise)
+func (ct *Controller) hurry() {
+	time.AfterFunc(time.Until(time.Now().Truncate(hurryEvery).Add(hurryEvery)), ct.Due.Raise)
 }
 
 // releaseTime is how long a handover waits for the release of a reservation.
@@ -150,15 +157,15 @@ const releaseTime = 5 * time.Second
 var errReserved = errors.New("the tie-breaker could not be released, because the other server or etcd does not answer: try again in half a minute")
 
 // PrepareHandover releases a VM's reservation. The next primary makes its own.
-func (k *Controller) PrepareHandover(vm string) error {
-	stepped, stop := controller.Listen(&k.stepped)
+func (ct *Controller) PrepareHandover(vm string) error {
+	stepped, stop := controller.Listen(&ct.stepped)
 	defer stop()
-	owner := k.Records.Newest().Claims[vm].Owner
-	if err := k.step(func(s *tiebreak.Server, now tiebreak.Time) { s.PrepareHandover(now, owner) }); err != nil {
+	owner := ct.Records.Newest().Claims[vm].Owner
+	if err := ct.step(func(s *tiebreak.Server, now tiebreak.Time) { s.PrepareHandover(now, owner) }); err != nil {
 		return err
 	}
-	k.Due.Raise()
-	for limit := time.After(releaseTime); !k.mayHandOver(vm); {
+	ct.Due.Raise()
+	for limit := time.After(releaseTime); !ct.mayHandOver(vm); {
 		select {
 		case <-stepped:
 		case <-limit:
@@ -168,15 +175,15 @@ func (k *Controller) PrepareHandover(vm string) error {
 	return nil
 }
 
-func (k *Controller) mayHandOver(vm string) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.server.MayHandOver(vm)
+func (ct *Controller) mayHandOver(vm string) bool {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	return ct.server.MayHandOver(vm)
 }
 
 // IsFencing reports whether an order to switch the other server off is under way.
-func (k *Controller) IsFencing() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.memory.Order != 0
+func (ct *Controller) IsFencing() bool {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	return ct.saved.Order != 0
 }

@@ -18,8 +18,9 @@ import (
 	"tandem/internal/host/control"
 )
 
-// lookout asks a copy for its status when the table has not. The table's polls wait for etcd just when it has lost its quorum.
-type lookout struct {
+// statusPoller asks a copy for its status when the process table has not. The table's polls may be blocked on etcd just when etcd
+// has lost its quorum.
+type statusPoller struct {
 	mu     sync.Mutex
 	copies map[string]*answer // by token
 }
@@ -37,17 +38,18 @@ const (
 	silentAfter = 3 * time.Second
 )
 
-// look returns the newest status of a copy. If that is old, it asks for another, and raises a signal when it has come.
-func (l *lookout) look(lh *local.Host, p processes.Replica, answered *controller.Signal) answer {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.copies == nil {
-		l.copies = map[string]*answer{}
+// look returns the newest status of a copy. If that status is old, it asks the copy in the background, and raises answered when
+// the answer has come.
+func (sp *statusPoller) look(lh *local.Host, p processes.Replica, answered *controller.Signal) answer {
+	sp.mu.Lock()
+	defer sp.mu.Unlock()
+	if sp.copies == nil {
+		sp.copies = map[string]*answer{}
 	}
-	a := l.copies[p.Token]
+	a := sp.copies[p.Token]
 	if a == nil {
 		a = &answer{token: p.Token}
-		l.copies[p.Token] = a
+		sp.copies[p.Token] = a
 	}
 	if p.Status.Role != "" && p.Heard.After(a.at) { // a copy that was only just started or adopted has given no status
 		a.status, a.at = p.Status, p.Heard
@@ -56,9 +58,10 @@ func (l *lookout) look(lh *local.Host, p processes.Replica, answered *controller
 		a.asking = true
 		lh.Go(func() {
 			status, err := p.Client.Status()
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			if a.asking = false; err == nil {
+			sp.mu.Lock()
+			defer sp.mu.Unlock()
+			a.asking = false
+			if err == nil {
 				a.status, a.at = status, time.Now()
 				answered.Raise()
 			}
@@ -67,10 +70,10 @@ func (l *lookout) look(lh *local.Host, p processes.Replica, answered *controller
 	return *a
 }
 
-func (l *lookout) forgetOthers(copies []processes.Replica) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	maps.DeleteFunc(l.copies, func(token string, _ *answer) bool {
+func (sp *statusPoller) forgetOthers(copies []processes.Replica) {
+	sp.mu.Lock()
+	defer sp.mu.Unlock()
+	maps.DeleteFunc(sp.copies, func(token string, _ *answer) bool {
 		return !slices.ContainsFunc(copies, func(p processes.Replica) bool { return p.Token == token })
 	})
 }
@@ -86,15 +89,16 @@ func (a answer) sight(cl registry.Claim, address netip.Addr, agent string) arriv
 	return s
 }
 
-// role believes the claim over the copy, which may not have learned yet that it has lost.
+// role returns the role of the copy. The claim overrides the copy's own status, because the copy may not have learned yet that it
+// has lost.
 func (a answer) role(cl registry.Claim) arrival.Role {
 	switch st := a.status; {
 	case a.at.IsZero():
-		return arrival.InDoubt
+		return arrival.Unconfirmed
 	case st.Role != observe.RolePrimary, st.State == control.Halted, cl.Epoch > st.Epoch && cl.Owner != a.token:
 		return arrival.NotPrimary
 	case time.Since(a.at) > silentAfter, !slices.Contains([]string{control.Solo, control.Syncing, control.Protected}, st.State):
-		return arrival.InDoubt
+		return arrival.Unconfirmed
 	}
 	return arrival.Primary
 }

@@ -22,12 +22,12 @@ import (
 	"tandem/internal/cluster/split"
 )
 
-// This file keeps what a machine must know when etcd can't tell it: the keyring, and on a server a dump of the records.
-// The status names the VMs from that dump, and a server that has no vote or no log continues from it.
+// This file stores what a machine must know when etcd can't tell it: the keyring and, on a server, a dump of the records. The
+// status lists the VMs from the dump, and a server that has no vote or no log continues alone from it.
 
 const (
 	dumpEvery   = time.Hour       // for the records that have no etcd.Edition, such as events
-	dumpAtMost  = 2 * time.Second // while they change all the time
+	minDumpGap  = 2 * time.Second // while the records change all the time
 	dumpVersion = 1
 )
 
@@ -64,7 +64,8 @@ func (mb *Member) loadDump() *etcd.Dump {
 	return &f.Dump
 }
 
-// saveDump replaces the dump with the records of this host's member, unless that has stopped or is behind the dump.
+// saveDump replaces the dump with the records of this host's member, unless the member has stopped or its records are older than
+// the dump.
 func (mb *Member) saveDump() (saved *registry.Snapshot, err error) {
 	mb.dumper.mu.Lock()
 	defer mb.dumper.mu.Unlock()
@@ -77,7 +78,7 @@ func (mb *Member) saveDump() (saved *registry.Snapshot, err error) {
 		return nil, nil
 	}
 	s, err := d.Snapshot()
-	if err != nil || isBehind(s, mb.records.Remembered(), mb.history()) {
+	if err != nil || isOlderThanDump(s, mb.records.Remembered(), mb.history()) {
 		return nil, err
 	}
 	text, _ := json.Marshal(dumpFile{dumpVersion, *d}) // it has nothing that could fail
@@ -88,16 +89,16 @@ func (mb *Member) saveDump() (saved *registry.Snapshot, err error) {
 	return s, nil
 }
 
-// DumpNow is for a change that only this server has, and for whose sake the others will discard their logs. Remember
-// would take some seconds, and also repeats a dump that fails here.
+// DumpNow saves the dump at once. It is called after a change that only this server has, and for which the other machines will
+// discard their logs. SaveRecords would take some seconds to do so. It does repeat a dump that fails here.
 func (mb *Member) DumpNow() {
 	if _, err := mb.saveDump(); err != nil {
 		mb.local.Log.Warn("could not save a copy of the cluster's records", "err", err)
 	}
 }
 
-// isBehind reports whether a member's records are older than the dump, as they are while a new member catches up.
-func isBehind(s, dump *registry.Snapshot, current split.History) bool {
+// isOlderThanDump reports whether a member's records are older than the dump, as they are while a new member catches up.
+func isOlderThanDump(s, dump *registry.Snapshot, current split.History) bool {
 	if dump == nil {
 		return false
 	}
@@ -108,8 +109,8 @@ func isBehind(s, dump *registry.Snapshot, current split.History) bool {
 	return theirs.Compare(current) < 0
 }
 
-// Remember brings the keyring and the dump up to date.
-func (mb *Member) Remember(ctx context.Context) error {
+// SaveRecords brings the keyring and the dump up to date.
+func (mb *Member) SaveRecords(ctx context.Context) error {
 	if set := mb.records.Settings(); set == nil || !set.Embedded {
 		return nil
 	}
@@ -122,9 +123,9 @@ func (mb *Member) Remember(ctx context.Context) error {
 	if unread != nil {
 		return err // the controller of the view reports that
 	}
-	err = errors.Join(err, mb.noteRecords(s), mb.tellNews(ctx, c))
+	err = errors.Join(err, mb.noteRecords(s), mb.recordPendingEvent(ctx, c))
 	d, edition := &mb.dumper, etcd.EditionOf(s)
-	if age := time.Since(d.at); age < dumpAtMost || edition == d.edition && age < dumpEvery {
+	if age := time.Since(d.at); age < minDumpGap || edition == d.edition && age < dumpEvery {
 		return err
 	}
 	saved, unsaved := mb.saveDump()
@@ -134,7 +135,7 @@ func (mb *Member) Remember(ctx context.Context) error {
 	return errors.Join(err, unsaved)
 }
 
-// noteSeats stores the members of etcd as this host's own knows them.
+// noteSeats stores the list of etcd's members, as this host's own member knows it.
 func (mb *Member) noteSeats() error {
 	own := mb.survivor.running()
 	if own == nil {
@@ -148,12 +149,12 @@ func (mb *Member) noteSeats() error {
 	})
 }
 
-// noteRecords stores what current records say of the machines and of the cluster's history.
+// noteRecords stores in the keyring what the records say about the machines and the cluster's history.
 func (mb *Member) noteRecords(s *registry.Snapshot) error {
 	h, ca := keyring.HistoryOf(s), fingerprint(s.Trust.CA)
 	return mb.keyring.Change(func(state *keyring.State) {
 		if h.Cluster != mb.records.Settings().Cluster || h.Cluster == state.History.Cluster && h.Compare(state.History) < 0 {
-			return // they were read before this host gave way
+			return // these records were read before this host joined a later history
 		}
 		state.History, state.Out = h, false
 		state.Learn(s, mb.records.Self())
@@ -163,8 +164,8 @@ func (mb *Member) noteRecords(s *registry.Snapshot) error {
 	})
 }
 
-// tellNews records what this host has done while it could not use etcd.
-func (mb *Member) tellNews(ctx context.Context, c *etcd.Client) error {
+// recordPendingEvent records the event that this host has stored in its keyring while it could not use etcd.
+func (mb *Member) recordPendingEvent(ctx context.Context, c *etcd.Client) error {
 	news := mb.keyring.State().News
 	if news == "" {
 		return nil
@@ -174,7 +175,7 @@ func (mb *Member) tellNews(ctx context.Context, c *etcd.Client) error {
 }
 
 func fingerprint(ca []byte) string {
-	f, _ := certs.Fingerprint(ca) // that of a damaged file matches no other
+	f, _ := certs.Fingerprint(ca) // a damaged file has an empty fingerprint, which matches no CA
 	return f
 }
 
@@ -194,7 +195,7 @@ func (mb *Member) history() split.History {
 func (mb *Member) standing() split.Standing {
 	state, trouble := mb.keyring.State(), mb.records.Trouble()
 	s := split.Standing{Name: mb.records.Self(), Witness: mb.local.Witness, History: mb.history(), Seats: state.Seats, Round: state.Round,
-		Refuses: errors.Is(trouble, etcd.ErrForgot)}
+		SuspectsRollback: errors.Is(trouble, etcd.ErrForgot)}
 	if dump := mb.records.Remembered(); dump != nil && keyring.HistoryOf(dump).Compare(s.History) == 0 {
 		s.Revision = dump.Revision
 	}
@@ -208,7 +209,8 @@ func (mb *Member) standing() split.Standing {
 		s.Member = state.Member
 	}
 	if is, err := mb.peers.Identity(); err == nil {
-		if s.CA, s.Expiring = fingerprint(is.CA), !mb.keys.isCurrent(is, registry.Trust{CA: is.CA}); s.CA != state.CA {
+		s.CA, s.Expiring = fingerprint(is.CA), !mb.keys.isCurrent(is, registry.Trust{CA: is.CA})
+		if s.CA != state.CA {
 			s.Round++ // a rotation has only just reached this machine
 		}
 	}

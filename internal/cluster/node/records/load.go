@@ -40,6 +40,7 @@ func (rc *Records) PeersUp(s *registry.Snapshot) []client.Node {
 	})
 }
 
+// Silent reports whether an error means that etcd has not answered.
 func Silent(err error) bool { return errors.Is(err, etcd.ErrSilent) }
 
 // SnapshotPeers are the other hosts that can hold snapshots.
@@ -71,9 +72,9 @@ func (rc *Records) Retry(ctx context.Context, do func(*etcd.Client, *registry.Sn
 
 // Change changes the record of a VM at an operator's request, and tries again after a conflict.
 func (rc *Records) Change(ctx context.Context, vm string, do func(*client.VM)) (v client.VM, err error) {
-	return v, rc.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
-		var is bool
-		if v, is = s.VM(vm); !is {
+	err = rc.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
+		var exists bool
+		if v, exists = s.VM(vm); !exists {
 			return api.NotFound("VM", vm)
 		}
 		v.Revision++
@@ -81,6 +82,7 @@ func (rc *Records) Change(ctx context.Context, vm string, do func(*client.VM)) (
 		do(&v)
 		return c.SaveVM(ctx, s, v)
 	})
+	return v, err
 }
 
 // DropPendingStart withdraws a start that was asked for while a VM was running. It would take effect when the guest powers off.
@@ -97,6 +99,7 @@ func (rc *Records) DropPendingStart(ctx context.Context, vm string) error {
 	})
 }
 
+// ErrForgotten ends a Retry whose work is no longer wanted.
 var ErrForgotten = errors.New("the VM was deleted, or another operation is filling its disks")
 
 // StoredFlash returns the flash of a VM that is off, or nil if it has none.
@@ -112,7 +115,7 @@ func (rc *Records) StoredFlash(ctx context.Context, vm string) ([]byte, error) {
 	return packed.Flash()
 }
 
-// DiskHost is a host that can read all disks of a VM that is off: this one if it can.
+// DiskHost returns a host that can read all disks of a VM that is off. It prefers this host.
 func (rc *Records) DiskHost(s *registry.Snapshot, v client.VM) (string, error) {
 	hosts := observe.UpHosts(s, observe.CurrentHosts(s, v))
 	switch {

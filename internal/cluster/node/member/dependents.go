@@ -15,15 +15,17 @@ import (
 	"tandem/internal/cluster/observe"
 )
 
-func loadDoubts(state string) (d cluster.Doubts) {
-	if b, err := os.ReadFile(filepath.Join(state, local.DoubtsFile)); err == nil {
-		_ = json.Unmarshal(b, &d.Hosts) // it is replaced in one step
+// loadDependents reads the cluster.Dependents that an earlier daemon has stored.
+func loadDependents(state string) (d cluster.Dependents) {
+	if b, err := os.ReadFile(filepath.Join(state, local.DependentsFile)); err == nil {
+		_ = json.Unmarshal(b, &d.Hosts) // the file is replaced atomically, so it is never half written
 	}
 	return d
 }
 
-// noteDoubts updates the doubts by one look at etcd's members, and returns the doubted hosts that are silent.
-func (mb *Member) noteDoubts(d *cluster.Doubts, list []etcd.Member, heard map[uint64]bool) (silent []string) {
+// noteDependents updates and stores the voters that depend on this host's vote. It returns those of them that are silent, because
+// they may have continued alone.
+func (mb *Member) noteDependents(d *cluster.Dependents, list []etcd.Member, heard map[uint64]bool) (silent []string) {
 	set := mb.records.Settings()
 	if set == nil { // this host is only joining
 		return nil
@@ -33,7 +35,7 @@ func (mb *Member) noteDoubts(d *cluster.Doubts, list []etcd.Member, heard map[ui
 		members = append(members, cluster.Member{Name: m.Name, Votes: !m.Learner, Answers: heard[m.ID]})
 	}
 	if d.Note(set.Name, members, observe.Ticks(time.Now())) {
-		if err := local.SaveJSON(filepath.Join(mb.local.State, local.DoubtsFile), d.Hosts); err != nil {
+		if err := local.SaveJSON(filepath.Join(mb.local.State, local.DependentsFile), d.Hosts); err != nil {
 			mb.local.Log.Warn("could not save which hosts depend on this host's vote", "err", err)
 		}
 	}
