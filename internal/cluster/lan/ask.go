@@ -35,12 +35,12 @@ type Request struct {
 	IP     netip.Addr
 	Wait   time.Duration // not counting the time for which the request waits its turn
 
-	Ping    bool   // instead; the guest can answer that only if this machine has an address in its subnet
-	Size    int    // that the request is padded to
+	Ping    bool   // send a ping instead, which the guest can answer only if this machine has an address in its subnet
+	Size    int    // in bytes, to which the request is padded
 	Tap     string // of a guest on this machine, so that the request never reaches the LAN
 	Outside bool   // the answer must come from the LAN
 
-	// Send has somebody else send the request, from the address From.
+	// Send, if it is set, sends the request instead of the Port, from the MAC address From.
 	Send func() error
 	From vswitch.MAC
 }
@@ -59,7 +59,11 @@ func (p *Port) Ask(ctx context.Context, r Request) (err error) {
 	answered, forget := p.await(q)
 	defer forget()
 	for range tries {
-		if r.Tap == "" && !r.Ping && r.IP.Is4() && p.pace.Wait(ctx) != nil || r.Send() != nil {
+		leavesAsARP := r.Tap == "" && !r.Ping && r.IP.Is4()
+		if leavesAsARP && p.pace.Wait(ctx) != nil {
+			return ErrNoWay
+		}
+		if r.Send() != nil {
 			return ErrNoWay
 		}
 		select {
@@ -83,11 +87,13 @@ func (p *Port) sender(r Request) (mac vswitch.MAC, send func() error, err error)
 		return mac, nil, ErrSilent
 	}
 	through := bridge
-	if b, is := bridge.(*netlink.Bridge); r.Tap != "" {
+	b, isBridge := bridge.(*netlink.Bridge)
+	filtersVLANs := isBridge && b.VlanFiltering != nil && *b.VlanFiltering
+	if r.Tap != "" {
 		if through, err = netlink.LinkByName(r.Tap); err != nil {
 			return mac, nil, ErrSilent
 		}
-	} else if is && r.VLAN != 0 && b.VlanFiltering != nil && *b.VlanFiltering { // the bridge itself is seldom in the VLAN
+	} else if filtersVLANs && r.VLAN != 0 { // the bridge itself is seldom in the VLAN
 		return mac, nil, ErrNoWay
 	}
 	mac = vswitch.MAC(bridge.Attrs().HardwareAddr)
@@ -129,7 +135,8 @@ func (p *Port) await(q question) (answered chan struct{}, forget func()) {
 	return answered, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.waiting[q] = slices.DeleteFunc(p.waiting[q], func(c chan struct{}) bool { return c == answered }); len(p.waiting[q]) == 0 {
+		p.waiting[q] = slices.DeleteFunc(p.waiting[q], func(c chan struct{}) bool { return c == answered })
+		if len(p.waiting[q]) == 0 {
 			delete(p.waiting, q)
 		}
 	}

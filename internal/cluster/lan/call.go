@@ -20,8 +20,8 @@ func (p *Port) Call(bridge string, vlan uint16) {
 	p.send(link.Attrs().Index, vswitch.Echo{To: vswitch.Broadcast, From: vswitch.MAC(link.Attrs().HardwareAddr), Host: p.host, Size: vswitch.SmallEcho}.Frame(), vlan)
 }
 
-// Responded returns those of some machines whose reply to a test frame has come from the LAN since a time. Only the machines of
-// the last call are listened for, because anybody on the LAN can make up names.
+// Responded returns those of the given machines whose reply to a test frame has come from the LAN after since. Until the next
+// call, replies are noted only for these machines, because anybody on the LAN can make up names.
 func (p *Port) Responded(machines []string, since time.Time) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 type device struct {
 	name     string
 	mac      vswitch.MAC
-	bridge   string // that it is a port of
+	bridge   string // the bridge that it is a port of
 	isBridge bool   // its ARP packets have arrived at one of its ports before
 	uplink   bool   // it connects that bridge to the LAN
 
@@ -27,7 +27,8 @@ type device struct {
 // device looks an interface up in a list that is at most a few seconds old.
 func (p *Port) device(index int) device {
 	d, known := p.devices[index]
-	if age := time.Since(p.looked); age > 5*time.Second || (!known || !d.active && d.bridge != "") && age > 200*time.Millisecond {
+	age, mayHaveChanged := time.Since(p.looked), !known || !d.active && d.bridge != ""
+	if age > 5*time.Second || mayHaveChanged && age > 200*time.Millisecond {
 		if links, err := netlink.LinkList(); err == nil {
 			p.devices = devicesOf(links, forwards)
 		}
@@ -46,7 +47,8 @@ func forwards(port string) bool {
 func devicesOf(links []netlink.Link, forwards func(port string) bool) map[int]device {
 	byIndex, wired := map[int]netlink.Link{}, map[int]bool{}
 	for _, l := range links {
-		if byIndex[l.Attrs().Index] = l; l.Type() != "tuntap" && l.Type() != "veth" {
+		byIndex[l.Attrs().Index] = l
+		if l.Type() != "tuntap" && l.Type() != "veth" {
 			wired[l.Attrs().MasterIndex] = true
 		}
 	}

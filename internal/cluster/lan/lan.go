@@ -32,7 +32,7 @@ type Port struct {
 	overhear func(ARP)
 	pace     *rate.Limiter // of the ARP requests that leave this machine
 
-	// Of Serve.
+	// Only Serve uses these two.
 	devices map[int]device // by index
 	looked  time.Time
 
@@ -41,7 +41,7 @@ type Port struct {
 	replies map[string]time.Time // by machine; see Responded
 }
 
-// question is what an answer is recognized by.
+// question is the key by which an answer is matched to its request.
 type question struct {
 	mac, asker vswitch.MAC
 	ip         netip.Addr
@@ -158,7 +158,7 @@ func (p *Port) handle(frame []byte, index int, vlan uint16) {
 	if !d.active {
 		return
 	}
-	if e, is := vswitch.ParseEcho(frame); is {
+	if e, isEcho := vswitch.ParseEcho(frame); isEcho {
 		if e.Reply && d.uplink {
 			p.noteReply(e.Host)
 		}
@@ -172,7 +172,8 @@ func (p *Port) handle(frame []byte, index int, vlan uint16) {
 	if ip, ok := netip.AddrFromSlice(b); ok {
 		q := question{mac: vswitch.MAC(frame[6:]), asker: vswitch.MAC(frame), ip: ip, vlan: vlan, ping: ping, padded: vswitch.AnswersPadded(frame)}
 		p.answer(q)
-		if q.bridge = d.bridge; d.uplink {
+		if d.uplink {
+			q.bridge = d.bridge
 			p.answer(q)
 		}
 	}
@@ -189,7 +190,9 @@ func (p *Port) answer(q question) {
 
 // reflect sends a test frame of another machine back. The reply is no larger than the request, and goes to one station.
 func (p *Port) reflect(e vswitch.Echo, index int, mac vswitch.MAC, vlan uint16) {
-	if !e.Reply && e.Host != p.host && e.From[0]&1 == 0 && e.Size >= vswitch.SmallEcho {
+	isForeignRequest := !e.Reply && e.Host != p.host
+	fromUnicast := e.From[0]&1 == 0
+	if isForeignRequest && fromUnicast && e.Size >= vswitch.SmallEcho {
 		p.send(index, vswitch.Echo{To: e.From, From: mac, Reply: true, Host: p.host, Size: e.Size}.Frame(), vlan)
 	}
 }

@@ -22,11 +22,14 @@ var (
 	ErrOtherMachine = errors.New("another machine answers at the guest's address")
 )
 
-// CheckOwner returns nil if this machine's packets for an address go straight to the card with a MAC address. A guest chooses
-// its own addresses, so only that shows that a connection reaches the guest.
+// CheckOwner returns nil if this machine's packets for an address go straight to the card with a MAC address. A guest chooses its
+// own IP addresses, so only this check shows that a connection reaches the guest and not another machine.
 func CheckOwner(ctx context.Context, ip netip.Addr, mac vswitch.MAC) error {
 	routes, err := netlink.RouteGet(ip.AsSlice())
-	if err != nil || len(routes) == 0 || routes[0].Gw != nil || routes[0].Via != nil || routes[0].Type != unix.RTN_UNICAST {
+	if err != nil || len(routes) == 0 {
+		return ErrRouted
+	}
+	if r := routes[0]; r.Gw != nil || r.Via != nil || r.Type != unix.RTN_UNICAST {
 		return ErrRouted
 	}
 	const known = unix.NUD_REACHABLE | unix.NUD_STALE | unix.NUD_DELAY | unix.NUD_PROBE | unix.NUD_PERMANENT

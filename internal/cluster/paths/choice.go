@@ -10,7 +10,7 @@ const (
 	Second = 1
 )
 
-// Times, in rounds of probes. They are counted in rounds so that a host that was stopped for a while blames nobody.
+// Times, in rounds of probes. They are counted in rounds so that a host that was stopped for a while does not blame a network.
 const (
 	// lead is how many more rounds the other network must have answered before the traffic moves to it.
 	lead = 4

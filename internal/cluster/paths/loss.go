@@ -7,7 +7,7 @@ const (
 	lossRounds = 12000
 	// fewestAnswers in that time allow a verdict. A link with fewer is down, rather than lossy.
 	fewestAnswers = 200
-	// A link is lossy from one gap in lossyFrom answers, until it has less than one in cleanFrom.
+	// A link becomes lossy at one gap in lossyFrom answers, and clean again below one gap in cleanFrom answers.
 	lossyFrom, cleanFrom = 50, 200
 )
 
@@ -40,7 +40,8 @@ func (m *lossMeter) answered(round, step uint64) {
 		m.gaps++
 	}
 	m.last = round
-	if m.answers++; round-m.began < lossRounds {
+	m.answers++
+	if round-m.began < lossRounds {
 		return
 	}
 	switch {

@@ -18,7 +18,7 @@ func TestMeteredLink(t *testing.T) {
 		probes := 0
 		for range 5 * meteredEvery / slowEvery {
 			w.round += slowEvery
-			if w.probe(); p.rested != w.round {
+			if w.probe(); p.skipped != w.round {
 				probes++
 				p.links[First].answered(w.round, want == nil)
 			}

@@ -2,10 +2,10 @@
 
 // Package paths probes the networks between the hosts of a cluster, and routes around one that fails.
 //
-// Hosts know each other by their first addresses, and all their connections use those. If two hosts also
-// share a second network, and the first stops answering, each adds a route to the other's first address
-// through its second. Linux accepts a packet for any of its addresses on any interface, so connections
-// stay open, and no protocol has to know about the second network.
+// Hosts know each other by their first addresses, and all their connections use those. If two hosts also share a second network,
+// and the first network stops answering, each host adds a route to the other's first address through the other's second address.
+// Linux accepts a packet for any of its addresses on any interface, so connections stay open, and no protocol has to know about
+// the second network.
 package paths
 
 import (
@@ -29,7 +29,7 @@ const roundTime = 25 * time.Millisecond
 // Host is where a host answers probes: on its first network, and perhaps on a second.
 type Host []netip.AddrPort
 
-// State is that of one network between this host and a peer.
+// State describes one network between this host and a peer.
 type State struct {
 	Peer    string
 	Network int   // First or Second
@@ -39,29 +39,29 @@ type State struct {
 
 // Watch probes the peers of one host.
 type Watch struct {
-	// Restored is told when the route to a peer had been removed, and was added again. It must not wait.
+	// Restored is called when the route to a peer had been removed, and was added again. It must not block.
 	Restored func(peer string)
 
 	self Host
 	log  *slog.Logger
 	key  [keySize]byte // in every probe, so that only a machine on the path can answer
 
-	mu       sync.Mutex
-	round    uint64
-	peers    map[string]*peer
-	sockets  [2]*socket
-	troubles [2]error // why a socket is missing, or why the second network can't carry traffic
-	tidied   bool     // the routes of an earlier run have been looked at
+	mu        sync.Mutex
+	round     uint64
+	peers     map[string]*peer
+	sockets   [2]*socket
+	troubles  [2]error // why a socket is missing, or why the second network can't carry traffic
+	cleanedUp bool     // the routes of an earlier run have been looked at
 }
 
 type peer struct {
 	Host // as many networks as both hosts have
 	choice
-	takes   [2]int // the largest probe that it can take on each network; 0 if it has not said
-	meters  [2]lossMeter
-	metered bool
-	rested  uint64 // the last round in which a metered peer was left out
-	routed  bool   // its route over the second network has been added
+	maxProbe [2]int // the largest probe that it can take on each network; 0 if it has not said
+	meters   [2]lossMeter
+	metered  bool
+	skipped  uint64 // the last round in which a metered peer was left out
+	routed   bool   // its route over the second network has been added
 }
 
 // New makes the watch of a host. It does nothing until Run is called.
@@ -98,7 +98,7 @@ func (w *Watch) States() (list []State) {
 	for name, p := range w.peers {
 		for network := range p.Host {
 			l := p.links[network]
-			excused := link{max(l.small, p.rested), max(l.large, p.rested)}
+			excused := link{max(l.small, p.skipped), max(l.large, p.skipped)}
 			s := State{name, network, excused.trouble(w.round), p.meters[network].verdict}
 			if w.troubles[network] != nil {
 				s.Trouble = w.troubles[network]
@@ -120,7 +120,8 @@ func (w *Watch) Run(ctx context.Context) {
 	if len(w.self) == 1 {
 		step = slowEvery
 	}
-	for due := true; ; {
+	due := true // sockets and routes are checked in this round
+	for {
 		w.mu.Lock()
 		if due {
 			w.open(&wg)
@@ -181,7 +182,7 @@ func (w *Watch) probe() (moved bool) {
 			continue
 		}
 		if last := p.links[First].large; p.metered && last > 0 && w.round < last+meteredEvery {
-			p.rested = w.round
+			p.skipped = w.round
 			continue
 		}
 		for network, to := range p.Host {
@@ -190,13 +191,14 @@ func (w *Watch) probe() (moved bool) {
 				continue
 			}
 			binary.BigEndian.PutUint16(b[smallSize:], uint16(s.large))
-			s.send(b[:min(s.large, cmp.Or(p.takes[network], usualSize))], to)
+			s.send(b[:min(s.large, cmp.Or(p.maxProbe[network], usualSize))], to)
 			if w.round-p.links[network].large > slowEvery {
 				s.send(b[:smallSize], to)
 			}
 		}
 		before := p.using
-		if p.choose(w.round); p.using != before {
+		p.choose(w.round)
+		if p.using != before {
 			moved = true
 			w.log.Warn("the traffic to a host moves to the other network", "host", name, "via", p.Host[p.using].Addr())
 		}
@@ -257,6 +259,6 @@ func (p *peer) step() uint64 {
 
 func (p *peer) noteSize(network int, b []byte, at int) {
 	if len(b) >= sizedSize {
-		p.takes[network] = max(cmp.Or(int(binary.BigEndian.Uint16(b[at:])), usualSize), sizedSize)
+		p.maxProbe[network] = max(cmp.Or(int(binary.BigEndian.Uint16(b[at:])), usualSize), sizedSize)
 	}
 }

@@ -39,13 +39,17 @@ func (w *Watch) routed(h Host) int {
 
 // route makes the kernel's routes those that the peers need. The kernel drops a route with its interface.
 func (w *Watch) route() {
-	if len(w.self) == 1 && w.tidied {
+	if len(w.self) == 1 && w.cleanedUp {
 		return
 	}
-	w.tidied = true
+	w.cleanedUp = true
 	surplus := w.routes()
 	for name, p := range w.peers {
-		if p.routed = p.routed && p.using == Second; p.using == First || w.sockets[Second] == nil {
+		if p.using == First {
+			p.routed = false
+			continue
+		}
+		if w.sockets[Second] == nil {
 			continue
 		}
 		if at := slices.IndexFunc(surplus, func(r netlink.Route) bool { return leadsTo(r, p.Host) }); at >= 0 {

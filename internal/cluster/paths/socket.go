@@ -28,8 +28,8 @@ type socket struct {
 	large  int // bytes in a large probe
 }
 
-// reopen returns a socket for an address: the old one if that is still right. A bound socket uses only the
-// interface that has the address, whatever the routes say. Without a socket the old one has been closed.
+// reopen returns a socket for an address, which is the old socket if that still fits. A bound socket uses only the interface that
+// has the address, whatever the routes say. After an error, the old socket is closed.
 func reopen(old *socket, at netip.AddrPort, bound bool) (*socket, error) {
 	if old != nil && !bound {
 		return old, nil
@@ -55,7 +55,8 @@ func reopen(old *socket, at netip.AddrPort, bound bool) (*socket, error) {
 		if !bound {
 			return nil
 		}
-		return errors.Join(c.Control(func(fd uintptr) { err = unix.BindToDevice(int(fd), device.Name) }), err)
+		closed := c.Control(func(fd uintptr) { err = unix.BindToDevice(int(fd), device.Name) })
+		return errors.Join(closed, err)
 	}}
 	conn, err := config.ListenPacket(context.Background(), "udp", at.String())
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// linkList is the host's interfaces. Reading them costs far more than asking the kernel whether one has changed.
+// linkList caches the host's interfaces. Reading them costs far more than asking the kernel whether one has changed.
 type linkList struct {
 	changes int // a netlink socket, or -1
 	links   []netlink.Link

@@ -20,7 +20,7 @@ const (
 	discoverEvery = 10 * time.Second
 	// maxNeighbours is how many stations are remembered and asked.
 	maxNeighbours = 8
-	// flood is so many packets in one look that answers may have been lost among them.
+	// flood is the number of packets in one Look at which answers may have been lost among them.
 	flood = 128
 )
 
@@ -29,16 +29,18 @@ type MAC [6]byte
 
 var broadcast = MAC{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 
-// station is somebody on the LAN. A request for the address 0.0.0.0 is answered by every Watch, so that
-// hosts find each other on a bridge where they have no address.
+// station is a machine on the LAN. A request for the address 0.0.0.0 is answered by every Watch, so that hosts find each other on
+// a bridge where they have no address.
 type station struct {
 	mac MAC
 	ip  netip.Addr
 }
 
-// standIn is the sender's address on a bridge that has none. A request from 0.0.0.0 would tell a
+// placeholderIP is the sender's address on a bridge that has none. A request from 0.0.0.0 would tell a
 // machine that is booting that somebody else wants its address (RFC 5227 §2.1.1).
-func standIn(mac MAC) netip.Addr { return netip.AddrFrom4(vswitch.UnusedAddress(vswitch.MAC(mac))) }
+func placeholderIP(mac MAC) netip.Addr {
+	return netip.AddrFrom4(vswitch.UnusedAddress(vswitch.MAC(mac)))
+}
 
 type neighbour struct {
 	station
@@ -56,18 +58,18 @@ type monitor struct {
 	neighbours []neighbour
 	received   uint64    // by the uplinks, at the last step
 	arrived    time.Time // when that number last grew
-	heard      time.Time // zero if nobody has ever answered; then silence means nothing
-	answered   time.Time // like heard, but no pause moves it
+	heard      time.Time // the last answer or pause; zero if nobody has ever answered, and silence then means nothing
+	answered   time.Time // the last answer
 	stepped    time.Time
 	asked      time.Time
 	discovered time.Time
 
 	round      []packet  // the requests that are waiting
-	sent       time.Time // the last one
+	sent       time.Time // when the last request was sent
 	unanswered int       // requests to neighbours since one was heard
 }
 
-// discovers reports whether the next step broadcasts: now and then, and more often while nobody answers.
+// discovers reports whether the next step sends broadcasts. It does so every discoverEvery, and more often while nobody answers.
 func (m *monitor) discovers(now time.Time) bool {
 	since := now.Sub(m.discovered)
 	return since >= discoverEvery || since >= askEvery && m.silent(now, 2*askEvery)
@@ -78,7 +80,8 @@ func (m *monitor) step(now time.Time, packets []packet, received uint64) (out []
 	if now.Sub(m.stepped) > 2*askEvery { // nothing was asked meanwhile
 		m.pause(now)
 	}
-	if m.stepped = now; received != m.received {
+	m.stepped = now
+	if received != m.received {
 		m.received, m.arrived = received, now
 	}
 	answered := len(packets) >= flood
@@ -90,7 +93,7 @@ func (m *monitor) step(now time.Time, packets []packet, received uint64) (out []
 		case hello:
 			out = append(out, packet{reply, station{m.self.mac, p.to.ip}, p.from})
 			m.learn(station{p.from.mac, p.to.ip})
-		case p.op == request && !p.from.ip.IsUnspecified() && p.from.ip != standIn(p.from.mac):
+		case p.op == request && !p.from.ip.IsUnspecified() && p.from.ip != placeholderIP(p.from.mac):
 			m.learn(p.from)
 		}
 	}
@@ -119,7 +122,8 @@ func (m *monitor) next(now time.Time) []packet {
 		return nil
 	}
 	p := m.round[0]
-	if m.round, m.sent = m.round[1:], now; p.to.mac != broadcast {
+	m.round, m.sent = m.round[1:], now
+	if p.to.mac != broadcast {
 		m.unanswered++
 	}
 	return []packet{p}
@@ -160,11 +164,13 @@ func (m *monitor) noteAnswer(from station, now time.Time) bool {
 	return m.counts(from)
 }
 
+// counts reports whether a station is another machine whose answers show that the LAN works.
 func (m *monitor) counts(s station) bool {
-	return s.mac != m.self.mac && s.mac[0]&1 == 0 && !slices.Contains(m.guests, s.mac) && (!m.onlySeeds || slices.Contains(m.seeds, s.ip))
+	isOtherMachine := s.mac != m.self.mac && s.mac[0]&1 == 0 && !slices.Contains(m.guests, s.mac)
+	return isOtherMachine && (!m.onlySeeds || slices.Contains(m.seeds, s.ip))
 }
 
-// learn remembers a station that is worth asking, if need be instead of one that has stopped answering.
+// learn remembers a station that is worth asking. If the list is full, the station replaces one that has stopped answering.
 func (m *monitor) learn(s station) *neighbour {
 	if !m.counts(s) {
 		return nil
@@ -184,7 +190,8 @@ func (m *monitor) learn(s station) *neighbour {
 
 // silent reports whether a LAN that has answered before has not done so for a while, although every neighbour was asked.
 func (m *monitor) silent(now time.Time, timeout time.Duration) bool {
-	return !m.heard.IsZero() && now.Sub(m.heard) >= timeout && (m.unanswered > len(m.neighbours) || len(m.neighbours) == 0)
+	allAsked := m.unanswered > len(m.neighbours) || len(m.neighbours) == 0
+	return !m.heard.IsZero() && now.Sub(m.heard) >= timeout && allAsked
 }
 
 // packet is an ARP packet for IPv4 over Ethernet (RFC 826).

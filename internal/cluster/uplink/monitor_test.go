@@ -29,7 +29,7 @@ func newLAN(stations ...station) *lan {
 	l := &lan{now: time.Unix(1e9, 0), stations: stations}
 	for i := range l.hosts {
 		mac := MAC{2, 0, 0, 0, 0, byte(i)}
-		l.hosts[i] = &monitor{self: station{mac, standIn(mac)}}
+		l.hosts[i] = &monitor{self: station{mac, placeholderIP(mac)}}
 	}
 	return l
 }

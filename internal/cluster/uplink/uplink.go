@@ -87,7 +87,8 @@ func (w *Watch) Look(now time.Time, hosts []netip.Addr, guests []MAC, bridges in
 		w.monitor.pause(now)
 		return fmt.Errorf("%w on %s: check the cable and the switch port", ErrNoCarrier, strings.Join(ports, " and "))
 	}
-	if w.bind(bridge); w.socket < 0 || len(bridge.Attrs().HardwareAddr) != len(MAC{}) {
+	w.bind(bridge)
+	if w.socket < 0 || len(bridge.Attrs().HardwareAddr) != len(MAC{}) {
 		return nil
 	}
 	m := &w.monitor
@@ -110,7 +111,10 @@ func (w *Watch) Answered() time.Time { return w.monitor.answered }
 // portsOf lists the ports of a bridge that are not taps, and adds up the frames that they have received. Any other device is its own port.
 func portsOf(links []netlink.Link, bridge int) (names []string, carrier bool, received uint64) {
 	for _, link := range links {
-		if a := link.Attrs(); a.MasterIndex == bridge && link.Type() != "tuntap" || a.Index == bridge && link.Type() != "bridge" {
+		a := link.Attrs()
+		isPort := a.MasterIndex == bridge && link.Type() != "tuntap"
+		isOwnPort := a.Index == bridge && link.Type() != "bridge"
+		if isPort || isOwnPort {
 			names, carrier = append(names, a.Name), carrier || a.RawFlags&unix.IFF_LOWER_UP != 0
 			if a.Statistics != nil {
 				received += a.Statistics.RxPackets
@@ -144,14 +148,16 @@ func (w *Watch) bind(bridge netlink.Link) {
 func (w *Watch) survey(bridge netlink.Link, hosts []netip.Addr) {
 	m := &w.monitor
 	own, _ := netlink.AddrList(bridge, netlink.FAMILY_V4)
-	if m.self.ip = standIn(m.self.mac); len(own) > 0 {
+	m.self.ip = placeholderIP(m.self.mac)
+	if len(own) > 0 {
 		m.self.ip = addressOf(own[0].IP)
 	}
 	remote := func(ip netip.Addr) bool {
 		return !ip.Is4() || len(own) > 0 && !slices.ContainsFunc(own, func(a netlink.Addr) bool { return a.Contains(ip.AsSlice()) && !a.IP.Equal(ip.AsSlice()) })
 	}
 	m.seeds = slices.DeleteFunc(slices.Clone(w.cfg.Targets), remote)
-	if m.onlySeeds = len(m.seeds) > 0; m.onlySeeds {
+	m.onlySeeds = len(m.seeds) > 0
+	if m.onlySeeds {
 		return
 	}
 	routes, _ := netlink.RouteList(bridge, netlink.FAMILY_V4)

@@ -69,7 +69,7 @@ func (b *builder) emit(code ...asm.Instruction) {
 	}
 }
 
-// when runs then, unless the instructions of test jump to their label.
+// when emits a conditional: test emits the jumps to the label otherwise, and then emits the body.
 func (b *builder) when(test func(otherwise string), then func()) {
 	if b.ended {
 		return
@@ -78,7 +78,8 @@ func (b *builder) when(test func(otherwise string), then func()) {
 	label, before := "else"+strconv.Itoa(b.labels), len(b.code)
 	test(label)
 	jumps := len(b.code) > before
-	if then(); jumps {
+	then()
+	if jumps {
 		b.ended = false
 		b.emit(asm.Mov.Imm(asm.R0, 0).WithSymbol(label))
 	}
@@ -93,7 +94,7 @@ func (b *builder) unlessForeign(then func()) {
 	}, then)
 }
 
-// ifFamily also fills the slots.
+// ifFamily emits a conditional on the packet's protocol. It also copies the packet's addresses into the slots.
 func (b *builder) ifFamily(f family, then func()) {
 	b.when(func(otherwise string) {
 		inNetworkOrder := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, f.etherType))
@@ -160,7 +161,7 @@ func (b *builder) copyTo(d route.Device) {
 	}
 }
 
-// tryDevice ends the program if a device takes the frame. One that has no carrier, or has gone, does not.
+// tryDevice ends the program if a device takes the frame. A device that has no carrier, or has gone, does not take it.
 func (b *builder) tryDevice(d route.Device) {
 	if d.Index != 0 {
 		b.copyTo(d)

@@ -18,8 +18,9 @@ const doorName = "tandem-door"
 // MaxFrame is the size of the largest frame that passes the door, with its header.
 const MaxFrame = tap.HeaderLen + vswitch.MaxFrame
 
-// door is the tap through which the daemon passes packets between this server and the others. Each frame begins with virtio's
-// net header, so a large TCP segment crosses the tunnel in one piece. The device exists only while the cluster has a routed card.
+// door is the tap device tandem-door, this server's end of the tunnel between the servers. The daemon reads from it the packets
+// that must go to other servers, and writes to it those that come from them. Each frame begins with virtio's net header, so a
+// large TCP segment crosses the tunnel in one piece. The device exists only while the cluster has a routed card.
 type door struct {
 	mu      sync.Mutex
 	changed sync.Cond

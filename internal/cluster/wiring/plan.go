@@ -49,27 +49,30 @@ func newPlan(network route.Network, cards []Card) plan {
 	for _, d := range network.Devices {
 		leadsOut := func(r route.Route) bool { return r.Device == d.Index && r.Router.IsValid() }
 		isLAN := func(g guest) bool { return g.lan.Index == d.Index }
-		if d.Ethernet && len(p.guests) > 0 && (slices.ContainsFunc(network.Routes, leadsOut) || slices.ContainsFunc(p.guests, isLAN)) {
+		isUsed := slices.ContainsFunc(network.Routes, leadsOut) || slices.ContainsFunc(p.guests, isLAN)
+		if d.Ethernet && len(p.guests) > 0 && isUsed {
 			p.uplinks = append(p.uplinks, d)
 		}
 	}
 	return p
 }
 
-// CheckAddress refuses an address that a server needs itself: that of a router, the oldest one of a device, or a subnet's broadcast.
-// A provider's agent may add the guest's address to a device, but never as its first.
+// CheckAddress refuses an address that a server needs itself: the address of a router, the oldest address of a device, or the
+// first or last address of a subnet. A provider's agent may add the guest's address to a device, but never as its oldest.
 func CheckAddress(network route.Network, ip netip.Addr) error {
 	for _, r := range network.Routes {
-		switch inSubnet := ip.Is4() && !r.Router.IsValid() && r.To.Bits() < 31 && r.To.Contains(ip); {
+		isSubnet := !r.Router.IsValid() && r.To.Bits() > 0 && r.To.Bits() < 31
+		inSubnet := ip.Is4() && isSubnet && r.To.Contains(ip)
+		switch {
 		case r.Router == ip:
 			return fmt.Errorf("%v is the address of this server's router: give the VM an unused one", ip)
-		case inSubnet && (r.To.Addr() == ip || !r.To.Contains(ip.Next())) && r.To.Bits() > 0:
+		case inSubnet && (r.To.Addr() == ip || !r.To.Contains(ip.Next())):
 			return fmt.Errorf("%v is the first or the last address of the subnet %v: give the VM one between those", ip, r.To)
 		}
 	}
 	for _, d := range network.Devices {
 		own := slices.DeleteFunc(slices.Clone(d.Addresses), func(own netip.Addr) bool { return own.Is4() != ip.Is4() })
-		if ip.Is6() { // which Linux lists from the newest
+		if ip.Is6() { // Linux lists the newest IPv6 address first
 			slices.Reverse(own)
 		}
 		if d.Ethernet && len(own) > 0 && own[0] == ip {
@@ -83,7 +86,7 @@ func (p plan) isUplink(device int) bool {
 	return slices.ContainsFunc(p.uplinks, func(d route.Device) bool { return d.Index == device })
 }
 
-// own lists the server's own addresses. One that is also a guest's belongs to the guest.
+// own lists the server's own addresses. An address that a guest also has belongs to the guest.
 func (p plan) own() (list []netip.Addr) {
 	for _, d := range p.network.Devices {
 		for _, ip := range d.Addresses {
@@ -129,7 +132,7 @@ func (p plan) routes() (list []entry) {
 	return list
 }
 
-// states takes the errors that concern all addresses, a device, and one address.
+// states returns the state of each address. Its arguments are the errors that concern all addresses, one device, and one address.
 func (p plan) states(common error, devices map[int]error, routes map[netip.Addr]error) map[netip.Addr]State {
 	all := map[netip.Addr]State{}
 	for ip, err := range p.refused {

@@ -69,8 +69,8 @@ func (p plan) guestsOf(f family) []guest {
 
 func only(ip netip.Addr) netip.Prefix { return netip.PrefixFrom(ip, ip.BitLen()) }
 
-// fromUplink takes the guests' packets out of what arrives from the network. The primary gets them if it is here, and the
-// daemon otherwise. The LAN's questions for a guest are only copied, because the server needs them too.
+// fromUplink takes the guests' packets out of what arrives from the network. The primary gets them if it is here, and the daemon
+// otherwise. ARP requests and neighbour solicitations for a guest are only copied, because the server needs them too.
 func (p plan) fromUplink(d route.Device) asm.Instructions {
 	b := begin(actionContinue)
 	b.unlessForeign(func() {
@@ -84,7 +84,8 @@ func (p plan) fromUplink(d route.Device) asm.Instructions {
 							b.redirect(p.door)
 						})
 					}
-					if asked := g.ip; f != ipv4 && g.lan.Index == d.Index {
+					if f != ipv4 && g.lan.Index == d.Index {
+						asked := g.ip
 						if f == ipv6 {
 							asked = route.SolicitedNode(g.ip)
 						}
@@ -112,7 +113,7 @@ func (p plan) fromTap(tap route.Device) asm.Instructions {
 		g := guests[at]
 		b.ifFamily(f, func() {
 			b.ifIn(source, only(g.ip), func() {
-				if f != ipv4 { // the guest's answer to the LAN's question
+				if f != ipv4 { // the guest's answer to an ARP request or a neighbour solicitation
 					b.ifFrom(g.lan.MAC[:], func() { b.redirect(g.lan) })
 				}
 				if f != arp {
@@ -145,7 +146,7 @@ func (p plan) fromDoor() asm.Instructions {
 	return b.end()
 }
 
-// deliver gives a packet to its guest, if that has its primary here.
+// deliver gives a packet to its guest, if the guest's primary is on this server.
 func (p plan) deliver(b *builder, f family) {
 	for _, g := range p.guestsOf(f) {
 		if g.tap.Index != 0 {
@@ -154,7 +155,8 @@ func (p plan) deliver(b *builder, f family) {
 	}
 }
 
-// leave routes a guest's packet. It reaches this server, its guests and its uplinks, and none of its other networks.
+// leave routes a packet that a guest has sent. The packet can reach this server, the server's guests and its uplinks, but none of
+// the server's other networks.
 func (p plan) leave(b *builder, f family, fromDoor bool) {
 	for _, ip := range p.own() {
 		if ip.Is4() != f.is4 {

@@ -16,7 +16,7 @@ import (
 	"tandem/internal/host/route"
 )
 
-// Opinion is what one server thinks of a new card.
+// Opinion is the result of one server's check of a new card.
 type Opinion struct {
 	Refusal string       `json:"refusal,omitempty"` // the card would harm this server or another machine
 	Trouble string       `json:"trouble,omitempty"` // it would not work on this server
@@ -53,11 +53,13 @@ func Vet(c route.Config, machines []netip.Addr) (o Opinion) {
 	return o
 }
 
-// strangerAt asks the LAN who has an address. A router may answer for any address, and a cloud for a server that it has given the address to.
+// strangerAt asks the LAN who has an address, and returns the MAC address of a foreign machine that answers, or nil. Routers and
+// the cluster's own machines don't count: a router may answer for any address, and a cloud answers for the server that it has
+// given the address to.
 func strangerAt(network route.Network, g guest, machines []netip.Addr) net.HardwareAddr {
 	entry := &netlink.Neigh{LinkIndex: g.lan.Index, IP: g.ip.AsSlice()}
 	if neighbours(g)[g.ip].State&unix.NUD_PERMANENT == 0 {
-		_ = netlink.NeighDel(entry) // it would be an old answer, if there is one
+		_ = netlink.NeighDel(entry) // an existing entry would be an old answer
 		entry.Flags = unix.NTF_USE
 		_ = netlink.NeighSet(entry) // if the kernel does not ask, nobody answers
 	}

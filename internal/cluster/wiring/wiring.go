@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package wiring connects the taps of routed cards with a server's network. Package route has the picture.
+// Package wiring connects the taps of routed cards with a server's network. The package comment of host/route has a diagram.
 //
-// It attaches small eBPF programs to the ingress of the uplinks, the taps and the door (programs.go). They take a guest's
+// It attaches small eBPF programs (programs.go) to the uplinks, the taps and the door (door.go). They take a guest's
 // packets before the server's IP stack sees them, and hand its answers straight to the next hop. So the server forwards
 // nothing, tracks no connection, and never answers for a guest with a reset or an ICMP error. None of its settings change.
 //
@@ -33,10 +33,10 @@ import (
 // Card is a routed card of the cluster.
 type Card struct {
 	route.Config
-	Enters    bool // the network may deliver it to this server although the primary is elsewhere, and may not send back what leaves here
+	Enters    bool // the network may deliver its address to this server although the primary is elsewhere, and may not send back what leaves here
 	Stuck     bool // its copy here serves nobody, and may never again
 	Running   bool // a copy on this server has opened its tap
-	Announced bool // this server can pass its packets on, so a routing daemon may draw them here
+	Announced bool // this server can pass its packets on, so a routing daemon may announce its address
 }
 
 // State is what a server has made of one address of a card.
@@ -110,14 +110,15 @@ func (s *Server) findLostTaps(p plan, states map[netip.Addr]State) {
 		if !g.Running || g.tap.Index != 0 {
 			continue
 		}
-		if tapless[g.ip] = cmp.Or(s.tapless[g.ip], time.Now()); time.Since(tapless[g.ip]) > lostTime {
+		tapless[g.ip] = cmp.Or(s.tapless[g.ip], time.Now())
+		if time.Since(tapless[g.ip]) > lostTime {
 			states[g.ip] = State{Trouble: ErrTapLost}
 		}
 	}
 	s.tapless = tapless
 }
 
-// Close ends the door. The filters stay, so the guests that run here keep their network.
+// Close closes the door. The filters stay, so the guests that run here keep their network.
 func (s *Server) Close() {
 	if s.unwatch != nil {
 		close(s.unwatch)
@@ -143,7 +144,8 @@ func (s *Server) watch() error {
 	return nil
 }
 
-// attach gives each device its program, and takes ours from all others. It returns the errors by device.
+// attach gives each device of the plan its program, and removes our programs from all other devices. It returns the errors by
+// device.
 func (s *Server) attach(p plan) map[int]error {
 	errs := map[int]error{}
 	if !reflect.DeepEqual(p, s.plan) {
@@ -157,7 +159,10 @@ func (s *Server) attach(p plan) map[int]error {
 		}
 	}
 	for _, index := range s.filtered {
-		if !slices.Contains(wanted, index) && filterOn(index) != "" && netlink.FilterDel(&netlink.BpfFilter{FilterAttrs: filterAt(index)}) != nil {
+		if slices.Contains(wanted, index) || filterOn(index) == "" {
+			continue
+		}
+		if err := netlink.FilterDel(&netlink.BpfFilter{FilterAttrs: filterAt(index)}); err != nil { // the next pass tries again
 			wanted = append(wanted, index)
 		}
 	}
@@ -202,7 +207,7 @@ func filteredOf(network route.Network) (list []int) {
 
 // attach replaces the device's filter in one step, unless it has this one already.
 func (f filter) attach() error {
-	if f.own && !f.device.Up { // a restart of the network does that
+	if f.own && !f.device.Up { // a restart of the network brings the device down
 		if err := netlink.LinkSetUp(linkAt(f.device.Index)); err != nil {
 			return err
 		}

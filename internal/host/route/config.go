@@ -25,8 +25,8 @@ const (
 // Config is a routed card's part of --network.
 type Config struct {
 	Addresses []netip.Addr // of the guest: one of IPv4, one of IPv6, or both in that order
-	MTU       int          // in bytes; 0 for that of the server's network
-	DNS       []netip.Addr // that DHCP names; none for those of the server
+	MTU       int          // in bytes; 0 means the MTU of the server's network
+	DNS       []netip.Addr // the DNS servers that DHCP hands out; none means those of the server
 }
 
 // Parse reads ADDRESS[,ADDRESS][,mtu=BYTES][,dns=ADDRESS]…
@@ -73,7 +73,8 @@ func (c *Config) addAddress(text string) error {
 
 func (c *Config) addServer(text string) error {
 	ip, err := parseAddress(text)
-	if c.DNS = append(c.DNS, ip); err == nil && len(c.DNS) > maxServers {
+	c.DNS = append(c.DNS, ip)
+	if err == nil && len(c.DNS) > maxServers {
 		return fmt.Errorf("there are too many DNS servers: give at most %d", maxServers)
 	}
 	return err
@@ -91,7 +92,9 @@ func parseAddress(text string) (netip.Addr, error) {
 }
 
 func isRoutable(ip netip.Addr) bool {
-	return ip.IsGlobalUnicast() && ip.Zone() == "" && !ip.Is4In6() && !(ip.Is4() && (ip.As4()[0] == 0 || ip.As4()[0] >= 240))
+	reserved := ip.Is4() && (ip.As4()[0] == 0 || ip.As4()[0] >= 240)
+	plain := ip.Zone() == "" && !ip.Is4In6()
+	return ip.IsGlobalUnicast() && plain && !reserved
 }
 
 // Has reports whether an address is the guest's.

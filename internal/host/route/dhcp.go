@@ -43,7 +43,7 @@ func asIPs(list []netip.Addr) (ips []net.IP) {
 	return ips
 }
 
-// handleDHCP reports whether a datagram is a DHCP client's.
+// handleDHCP answers a datagram if it comes from a DHCP client, and reports whether it does.
 func (g *gateway) handleDHCP(d datagram) bool {
 	ip, has := g.own(d.to.Addr().Is4())
 	switch is4 := d.to.Addr().Is4(); {

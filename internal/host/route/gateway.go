@@ -17,16 +17,17 @@ import (
 )
 
 const (
-	// maxReplies bounds the frames that wait for a guest which keeps asking and takes nothing.
+	// maxReplies limits the replies that are queued for a guest which keeps asking but receives nothing.
 	maxReplies = 64
 	maxProbes  = 16
 )
 
-// metadata are the services of clouds that give a machine its credentials, apart from those at link-local addresses.
+// metadata are the addresses of the clouds' metadata services, which give a machine its credentials. Link-local ones are not
+// listed, because the gateway never forwards to those.
 var metadata = []netip.Addr{netip.MustParseAddr("fd00:ec2::254"), netip.MustParseAddr("fd20:ce::254"), netip.MustParseAddr("100.100.100.200"),
 	netip.MustParseAddr("168.63.129.16"), netip.MustParseAddr("fd00:c1::a9fe:a9fe"), netip.MustParseAddr("fd00:a9fe:a9fe::1"), netip.MustParseAddr("fd00:42::42")}
 
-// isForMetadata reports whether a packet asks such a service for anything but a name.
+// isForMetadata reports whether a packet goes to a metadata service, and is not a DNS query.
 func isForMetadata(p Packet) bool {
 	const dnsPort = 53
 	d, isUDP := p.datagram()
@@ -51,7 +52,7 @@ type address struct {
 
 	uplink            atomic.Pointer[vswitch.MAC]    // of the server on the address's LAN; nil if it has none
 	direct, forwarded atomic.Int64                   // when a packet last came that way, as a time since started; 0 for never
-	asked             atomic.Bool                    // the LAN has asked for it
+	asked             atomic.Bool                    // the LAN has asked for it, by ARP or neighbour discovery
 	confirmed         atomic.Pointer[[]confirmation] // the newest last; a list is never changed
 }
 
@@ -81,7 +82,7 @@ func newGateway(cfg Config, guest vswitch.MAC, send func(event.Frame)) *gateway 
 	return g
 }
 
-// address returns nil if the guest does not have an address.
+// address returns the state of one of the guest's addresses, or nil if ip is not the guest's.
 func (g *gateway) address(ip netip.Addr) *address {
 	if at := slices.Index(g.Addresses, ip); at >= 0 {
 		return g.addresses[at]
@@ -91,30 +92,36 @@ func (g *gateway) address(ip netip.Addr) *address {
 
 // toGuest turns a frame from the tap into one for the guest, or reports that there is none. It may change the frame's data.
 func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
-	if a, is := parseARP(f.Data); is {
+	if a, ok := parseARP(f.Data); ok {
 		copy(f.Data, g.guest[:])
-		return f, a.op == arpRequest && !g.Has(a.sender.ip) && g.isAsked(a.target.ip) // the next primary's announcement is no conflict
+		isQuery := a.op == arpRequest && !g.Has(a.sender.ip) // the next primary's announcement must not look like an address conflict
+		return f, isQuery && g.noteAsked(a.target.ip)
 	}
 	p, ok := ParsePacket(f.Data)
 	if !ok {
 		return f, false
 	}
 	if kind, target := p.discovery(); kind != 0 {
-		return f, kind == neighbourSolicitation && g.isAsked(target) && g.addressed(f, p.To.IsMulticast())
+		if kind != neighbourSolicitation || !g.noteAsked(target) {
+			return f, false
+		}
+		g.readdress(f, p.To.IsMulticast())
+		return f, true
 	}
 	a := g.address(p.To)
 	if a == nil {
 		return f, false
 	}
 	a.arrive(vswitch.MAC(f.Data[6:]))
-	if d, is := p.datagram(); is && isProbe(d) {
-		return g.question(a, d)
+	if d, ok := p.datagram(); ok && isProbe(d) {
+		return g.probeToQuery(a, d)
 	}
-	return f, g.addressed(f, false)
+	g.readdress(f, false)
+	return f, true
 }
 
-// isAsked reports whether the LAN's question is for an address of the guest, and notes that.
-func (g *gateway) isAsked(ip netip.Addr) bool {
+// noteAsked notes that the LAN has asked for an address, and reports whether that address is the guest's.
+func (g *gateway) noteAsked(ip netip.Addr) bool {
 	a := g.address(ip)
 	if a != nil {
 		a.asked.Store(true)
@@ -122,16 +129,15 @@ func (g *gateway) isAsked(ip netip.Addr) bool {
 	return a != nil
 }
 
-// addressed makes a frame come from the gateway, and go to the guest unless it is for a group.
-func (g *gateway) addressed(f event.Frame, group bool) bool {
+// readdress makes a frame come from the gateway, and go to the guest unless it is for a multicast group.
+func (g *gateway) readdress(f event.Frame, group bool) {
 	if !group {
 		copy(f.Data, g.guest[:])
 	}
 	copy(f.Data[6:], GatewayMAC[:])
-	return true
 }
 
-// arrive notes the way by which a packet has come. A network that checks source addresses accepts the answer only there.
+// arrive notes the path by which a packet has come. A network that checks source addresses accepts the answer only on that path.
 func (a *address) arrive(from vswitch.MAC) {
 	switch mark, marked := MarkOf(from); {
 	case !marked:
@@ -157,7 +163,7 @@ func (g *gateway) fromGuest(f event.Frame) {
 		g.handleDiscovery(kind, target, station{vswitch.MAC(f.Data), p.To}, p.From)
 		return
 	}
-	if d, is := p.datagram(); is && g.handleDHCP(d) {
+	if d, ok := p.datagram(); ok && g.handleDHCP(d) {
 		return
 	}
 	if a := g.address(p.From); a != nil && p.To.IsGlobalUnicast() && !isForMetadata(p) {
@@ -170,7 +176,7 @@ func (g *gateway) forward(a *address, f event.Frame) {
 	copy(data, f.Data)
 	copy(data, GatewayMAC[:])
 	copy(data[6:], exit[:])
-	if hops := &data[etherLen+7]; a.ip.Is6() && *hops == onLinkHops { // or the guest could take part in the LAN's neighbour discovery
+	if hops := &data[etherLen+7]; a.ip.Is6() && *hops == onLinkHops { // otherwise the guest could take part in the LAN's neighbour discovery
 		*hops--
 	}
 	g.send(event.Frame{Offload: f.Offload, Data: data})
@@ -178,17 +184,18 @@ func (g *gateway) forward(a *address, f event.Frame) {
 
 // handleARP also takes the RARP frame with which a replica announces that it has gone live.
 func (g *gateway) handleARP(frame []byte) {
-	a, is := parseARP(frame)
+	a, ok := parseARP(frame)
 	switch {
 	case etherType(frame) == unix.ETH_P_RARP:
 		for _, a := range g.addresses {
-			g.speak(a, station.announce)
+			g.sendToLAN(a, station.announce)
 		}
-	case !is:
+	case !ok:
 	case a.op == arpReply:
 		g.answered(a.sender.ip, station{vswitch.MAC(frame), a.target.ip})
-	case a.op == arpRequest && !a.sender.ip.IsUnspecified() && a.target.ip != a.sender.ip && !g.Has(a.target.ip):
-		g.reply(station{GatewayMAC, a.target.ip}.answer(a.sender, 0)) // for any address, so a guest may believe that it is on a LAN
+	case a.op != arpRequest || a.sender.ip.IsUnspecified():
+	case a.target.ip != a.sender.ip && !g.Has(a.target.ip):
+		g.reply(station{GatewayMAC, a.target.ip}.answer(a.sender, 0)) // proxy ARP for any address, so a guest may believe that it is on a LAN
 	}
 }
 
@@ -220,11 +227,11 @@ func (g *gateway) answered(ip netip.Addr, asker station) {
 			asker.mac = allNodesMAC
 		}
 	}
-	g.speak(a, func(s station) []byte { return s.answer(asker, 0) })
+	g.sendToLAN(a, func(s station) []byte { return s.answer(asker, 0) })
 }
 
-// speak sends a frame to the LAN that gives the server's MAC address for one of the guest's addresses.
-func (g *gateway) speak(a *address, frame func(station) []byte) {
+// sendToLAN sends a frame to the LAN that gives the server's MAC address for one of the guest's addresses.
+func (g *gateway) sendToLAN(a *address, frame func(station) []byte) {
 	if mac := a.uplink.Load(); mac != nil {
 		g.send(event.Frame{Data: frame(station{*mac, a.ip})})
 	}
@@ -236,8 +243,9 @@ func (g *gateway) reply(frame []byte) {
 	}
 }
 
-// question turns a probe into a question for the guest's address, which no firewall in the guest drops.
-func (g *gateway) question(a *address, probe datagram) (event.Frame, bool) {
+// probeToQuery turns a probe into an ARP request or neighbour solicitation for the guest's address. A firewall in the guest would
+// drop the probe itself.
+func (g *gateway) probeToQuery(a *address, probe datagram) (event.Frame, bool) {
 	kind := probeKind(probe.data[len(probeMagic)])
 	if kind == probeConfirmation {
 		a.confirm(probe.from.Addr())

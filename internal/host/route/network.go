@@ -112,8 +112,8 @@ func (n Network) Named(name string) Device {
 	return n.find(func(d Device) bool { return d.Name == name })
 }
 
-func (n Network) find(is func(Device) bool) Device {
-	if at := slices.IndexFunc(n.Devices, is); at >= 0 {
+func (n Network) find(matches func(Device) bool) Device {
+	if at := slices.IndexFunc(n.Devices, matches); at >= 0 {
 		return n.Devices[at]
 	}
 	return Device{}

@@ -105,7 +105,8 @@ func (p Packet) discovery() (kind byte, target netip.Addr) {
 	if p.protocol != unix.IPPROTO_ICMPV6 || !p.To.Is6() || len(p.payload) < 8 {
 		return 0, target
 	}
-	switch kind = p.payload[0]; {
+	kind = p.payload[0]
+	switch {
 	case kind == routerSolicitation:
 		return kind, target
 	case (kind == neighbourSolicitation || kind == neighbourAdvertisement) && len(p.payload) >= 24:
@@ -122,7 +123,7 @@ func (p Packet) frame(to, from vswitch.MAC) []byte {
 	}
 	addresses, size := slices.Concat(p.From.AsSlice(), p.To.AsSlice()), uint16(len(p.payload))
 	sum := ^checksum.Checksum(slices.Concat(addresses, []byte{0, p.protocol}, be.AppendUint16(nil, size), p.payload), 0)
-	if sum == 0 { // which UDP takes for none
+	if sum == 0 { // in UDP, 0 means that there is no checksum
 		sum = 0xffff
 	}
 	be.PutUint16(p.payload[sumAt:], sum)
@@ -165,7 +166,7 @@ func (a arp) frame(to vswitch.MAC) []byte {
 		a.sender.mac[:], a.sender.ip.AsSlice(), a.target.mac[:], a.target.ip.AsSlice())
 }
 
-// ask builds the question for the address of another station.
+// ask builds an ARP request or a neighbour solicitation for the address of another station.
 func (s station) ask(other station) []byte {
 	if s.ip.Is4() {
 		return arp{arpRequest, s, station{ip: other.ip}}.frame(other.mac)
@@ -186,7 +187,7 @@ func (s station) answer(asker station, flags byte) []byte {
 	return Packet{s.ip, asker.ip, unix.IPPROTO_ICMPV6, message}.frame(asker.mac, s.mac)
 }
 
-// announce builds what tells a whole LAN where the station is.
+// announce builds a gratuitous ARP packet or an unsolicited neighbour advertisement for the station.
 func (s station) announce() []byte {
 	if s.ip.Is4() {
 		return vswitch.GratuitousARP(s.mac, s.ip.As4())

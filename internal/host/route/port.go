@@ -40,7 +40,8 @@ func Open(cfg Config, guest vswitch.MAC) (*Port, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.MTU = network.MTUFor(cfg); len(cfg.DNS) == 0 {
+	cfg.MTU = network.MTUFor(cfg)
+	if len(cfg.DNS) == 0 {
 		cfg.DNS = Resolvers()
 	}
 	t, err := tap.Open(tap.Config{Name: cfg.Device(), MTU: cfg.MTU, MAC: GatewayMAC})
@@ -79,14 +80,16 @@ func (p *Port) follow(group *membership) {
 func (p *Port) note(network Network, group *membership) {
 	for _, a := range p.gateway.addresses {
 		if d, _ := network.Uplink(a.ip); d.Index != 0 {
-			if a.uplink.Store(&d.MAC); a.ip.Is6() {
+			a.uplink.Store(&d.MAC)
+			if a.ip.Is6() {
 				group.join(SolicitedNode(a.ip), d.Index)
 			}
 		}
 	}
 }
 
-// membership keeps an uplink in a multicast group, or else its network card and its switch would drop the LAN's questions.
+// membership keeps an uplink in a multicast group. Without it, the network card and the switch would drop the neighbour
+// solicitations for the guest.
 type membership struct{ fd, device int }
 
 func (m *membership) join(group netip.Addr, device int) {
@@ -98,7 +101,9 @@ func (m *membership) join(group netip.Addr, device int) {
 	if err != nil {
 		return // the next survey tries again
 	}
-	if m.fd, m.device = fd, device; unix.SetsockoptIPv6Mreq(fd, unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, &unix.IPv6Mreq{Multiaddr: group.As16(), Interface: uint32(device)}) != nil {
+	m.fd, m.device = fd, device
+	request := &unix.IPv6Mreq{Multiaddr: group.As16(), Interface: uint32(device)}
+	if err := unix.SetsockoptIPv6Mreq(fd, unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, request); err != nil {
 		m.leave()
 	}
 }
@@ -135,7 +140,8 @@ func (p *Port) Start(loop *tap.Loop) error {
 func (p *Port) Send(f event.Frame) {
 	g := p.gateway
 	g.MTU = p.MTU()
-	if g.fromGuest(f); len(g.replies) > 0 && p.wake != nil {
+	g.fromGuest(f)
+	if len(g.replies) > 0 && p.wake != nil {
 		p.wake()
 	}
 }
@@ -164,7 +170,8 @@ func (p *Port) Recv() (f event.Frame, ok bool) {
 	return event.Frame{}, false
 }
 
-// Arrival says how long ago a packet for an address came by each way. An age is 0 if none has.
+// Arrival says how long ago the last packet for an address came directly, and how long ago one was forwarded. An age is 0 if no
+// such packet has come.
 type Arrival struct {
 	Address           netip.Addr
 	Direct, Forwarded time.Duration

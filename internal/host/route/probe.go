@@ -52,7 +52,8 @@ var (
 	ErrFirewall = errors.New("this machine's firewall drops the probes")
 )
 
-// Ask returns nil if a routed guest answers at an address within some time. Both packets have size bytes, or few if that is 0.
+// Ask returns nil if a routed guest answers at an address within the time wait. The probe and its reply have size bytes, or are
+// small if size is 0.
 func Ask(ctx context.Context, ip netip.Addr, size int, wait time.Duration) error {
 	if IsOwn(ip) {
 		return fmt.Errorf("%w, because it has that address itself", ErrNoWay)
@@ -64,7 +65,8 @@ func Ask(ctx context.Context, ip netip.Addr, size int, wait time.Duration) error
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	size = min(size, pathMTU(conn, ip))
-	if size -= udpLen + ipv4Len; ip.Is6() {
+	size -= udpLen + ipv4Len
+	if ip.Is6() {
 		size -= ipv6Len - ipv4Len
 	}
 	const tries = 2

@@ -8,13 +8,16 @@
 //	                      door ── daemon ┄┄ tunnel ┄┄ daemon ── door ══ filter ══ uplink        any other server
 //
 // The gateway is part of the replica, and is all that the guest sees of the network: it answers ARP, neighbour discovery and
-// DHCP, and passes IP packets on unchanged. It keeps nothing that a connection needs, so the next primary's gateway can begin
-// empty. The daemon installs the filters (package wiring) and runs the tunnel (package entrance).
+// DHCP, and passes IP packets on unchanged. It keeps no state that a connection needs, so the next primary's gateway can start
+// empty. The daemon installs the filters (package wiring) and runs the tunnel (package entrance), which it reaches through a tap
+// called the door.
 //
-// Only the primary's tap has a carrier, and the filters follow that. So a failover needs no daemon and no rights.
+// Only the primary's tap has a carrier, and the filters deliver to the tap that has one. So a failover needs no daemon and no
+// privileges.
 //
-// The gateway never speaks for the guest by itself. The LAN's ARP requests and the daemons' probes go to the guest, and the
-// gateway only rewrites the answers. Those are outputs, so the Output Rule keeps an old primary from drawing the address back.
+// The gateway never answers for the guest by itself. The LAN's ARP requests and the daemons' probes go to the guest, and the
+// gateway only rewrites the answers. Those answers are outputs, so the Output Rule keeps an old primary from attracting the
+// address's traffic again.
 package route
 
 import (

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package entrance makes a server an entrance to all routed guests of its cluster, wherever they run. It keeps the server's
-// wiring in line with the records, and passes packets to the other servers and back (tunnel.go). Package route has the picture.
+// Package entrance makes a server an entrance to all routed guests of its cluster: the server accepts their packets from the
+// network, wherever the guests run. It keeps the server's filters and routes (package wiring) in line with the records, and
+// passes packets to the other servers and back (tunnel.go). The package comment of host/route has a diagram.
 //
 // An entrance does not need to know which copy is the primary. It sends each packet to all servers with a copy, and only the
 // primary's tap takes it. So it needs no quorum, and can't be wrong during a failover.
@@ -37,13 +38,13 @@ const beaconEvery = time.Second
 // arrivalTime is how long an address may still arrive at a server after the last sign of that. Providers take about a minute to move one.
 const arrivalTime = 90 * time.Second
 
-// stuckTime is how long a copy may be in doubt before its server stops drawing the guest's packets. A primary that is cut off
-// from the cluster waits for its claim without end, while its successor serves.
+// stuckTime is how long a copy may be silent or wait for a claim, before its server stops announcing the guest's address. A
+// primary that is cut off from the cluster waits for its claim indefinitely, while its successor serves.
 const stuckTime = time.Second
 
-// Entrance is this server's. One goroutine calls Keep.
+// Entrance forwards the packets of routed guests for this server. One goroutine calls Keep.
 type Entrance struct {
-	Changed controller.Signal // a network device has
+	Changed controller.Signal // a network device has changed
 
 	local   *local.Host
 	records *records.Records
@@ -51,11 +52,11 @@ type Entrance struct {
 	health  *health.Monitor
 	table   *processes.Table
 
-	wiring   system.Wiring // nil until the first pass
-	beaconed time.Time
-	doubted  map[string]time.Time // by VM: since when its copy here has been silent, or waiting for a claim
-	dialers  map[string]dialer    // by server
-	working  sync.WaitGroup
+	wiring      system.Wiring // nil until the first pass
+	beaconed    time.Time
+	unconfirmed map[string]time.Time // by VM: since when its copy here has been silent, or waiting for a claim
+	dialers     map[string]dialer    // by server
+	working     sync.WaitGroup
 
 	guests atomic.Pointer[map[netip.Addr]guest]
 	links  links
@@ -64,7 +65,7 @@ type Entrance struct {
 // guest is what the entrance knows of one routed address.
 type guest struct {
 	wiring.State
-	copies []string // the other servers that have one
+	copies []string // the other servers that have a copy of the VM
 	// filtered says that the network may accept the address as a source from only one server.
 	filtered bool
 	entered  *atomic.Bool // a packet has come from the network since the last pass
@@ -112,16 +113,19 @@ func (e *Entrance) Keep(ctx context.Context) error {
 	return nil
 }
 
-// knowsAll reports whether the records are good enough to remove the wiring of a card that they lack.
+// knowsAll reports whether the records are complete enough that the wiring of any card which they lack may be removed.
 func (e *Entrance) knowsAll(s *registry.Snapshot) bool {
 	unknown := func(p processes.Replica) bool { _, known := s.VM(p.VM); return !known }
-	return (len(s.Nodes) > 0 || e.records.Self() == "") && (e.records.Seen() != nil || !slices.ContainsFunc(e.table.Replicas(), unknown))
+	if len(s.Nodes) == 0 && e.records.Self() != "" {
+		return false
+	}
+	return e.records.Seen() != nil || !slices.ContainsFunc(e.table.Replicas(), unknown)
 }
 
 // survey lists the routed cards, and who has a copy of each.
 func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, guests map[netip.Addr]guest) {
 	guests = map[netip.Addr]guest{}
-	doubted := map[string]time.Time{}
+	unconfirmed := map[string]time.Time{}
 	for _, v := range s.VMs {
 		cfg, routed := vmspec.Route(v.Spec)
 		own, here := e.table.ReplicaOf(v.Name)
@@ -130,7 +134,8 @@ func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, guests map
 		}
 		var g guest
 		for _, h := range e.records.SnapshotPeers(s) {
-			if s.Copies[v.Name][h.Name].Alive || s.Claims[v.Name].Node == h.Name && v.Power || e.records.Trouble() != nil {
+			hasCopy := s.Copies[v.Name][h.Name].Alive || s.Claims[v.Name].Node == h.Name && v.Power
+			if hasCopy || e.records.Trouble() != nil { // without current records, any server may have one
 				g.copies = append(g.copies, h.Name)
 			}
 		}
@@ -138,10 +143,10 @@ func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, guests map
 			cfg.MTU = r.RoutedMTU
 		}
 		if here && (own.Status.State == ft.Claiming.String() || time.Since(own.Heard) > silentTime) {
-			doubted[v.Name] = cmp.Or(e.doubted[v.Name], time.Now())
+			unconfirmed[v.Name] = cmp.Or(e.unconfirmed[v.Name], time.Now())
 		}
-		since, inDoubt := doubted[v.Name]
-		card := wiring.Card{Config: cfg, Running: own.Status.State != "", Stuck: inDoubt && time.Since(since) >= stuckTime}
+		since, isUnconfirmed := unconfirmed[v.Name]
+		card := wiring.Card{Config: cfg, Running: own.Status.State != "", Stuck: isUnconfirmed && time.Since(since) >= stuckTime}
 		card.Announced = here && !card.Stuck || slices.ContainsFunc(g.copies, e.links.isUp)
 		for _, ip := range cfg.Addresses {
 			was := (*e.guests.Load())[ip]
@@ -151,18 +156,24 @@ func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, guests map
 		}
 		cards = append(cards, card)
 	}
-	e.doubted = doubted
+	e.unconfirmed = unconfirmed
 	return cards, guests
 }
 
-// beacon sends a packet to each address through the network. On a LAN, a server would get no answer to its ARP request for its own guest.
+// beacon sends a packet to each address through the network, to find out where it arrives. It skips the address of a local
+// primary on a LAN, because the server would get no answer to its ARP request for its own guest.
 func (e *Entrance) beacon(guests map[netip.Addr]guest) {
 	if time.Since(e.beaconed) < beaconEvery*9/10 {
 		return
 	}
 	e.beaconed = time.Now()
 	for _, ip := range slices.SortedFunc(maps.Keys(guests), netip.Addr.Compare) {
-		if g := guests[ip]; g.Uplink != "" && (g.Primary && !g.OnLink || !g.Primary && slices.ContainsFunc(g.copies, e.links.isUp)) {
+		g := guests[ip]
+		needsBeacon := !g.OnLink
+		if !g.Primary {
+			needsBeacon = slices.ContainsFunc(g.copies, e.links.isUp)
+		}
+		if g.Uplink != "" && needsBeacon {
 			e.wiring.Beacon(ip, g.Uplink)
 		}
 	}

@@ -20,8 +20,9 @@ import (
 	"tandem/internal/host/tap"
 )
 
-// Each server asks each other one for an endless answer with the frames that are meant for it. A frame has its length before it,
-// in four bytes. An empty one is a sign of life. The connection is TCP, so a packet of any size fits.
+// Each server sends each other server one HTTP request, whose endless response streams the frames that are meant for the
+// requester. Each frame is preceded by its length in four bytes, and an empty frame is a keepalive. The connection is TCP, so a
+// packet of any size fits.
 const (
 	PeerRoute = "packets"
 
@@ -109,7 +110,8 @@ func (l *links) send(frame []byte, chosen func(server string) bool) (found bool)
 		if !chosen(server) {
 			continue
 		}
-		if found = true; len(q.waiting) < maxQueued {
+		found = true
+		if len(q.waiting) < maxQueued {
 			q.waiting = append(binary.BigEndian.AppendUint32(q.waiting, uint32(len(frame))), frame...)
 		}
 		select {
@@ -165,7 +167,7 @@ func (l *links) hear(server string) {
 	l.heard[server] = time.Now()
 }
 
-// Serve sends another server its frames, for as long as that is in the cluster and takes them.
+// Serve streams frames to another server, for as long as that server is in the cluster and reads them.
 func (e *Entrance) Serve(w http.ResponseWriter, r *http.Request) {
 	peer, err := e.peers.Admitted(r.TLS)
 	if err == nil && peer.Witness {
@@ -179,7 +181,8 @@ func (e *Entrance) Serve(w http.ResponseWriter, r *http.Request) {
 	defer e.links.close(peer.Name, q)
 	out, alive := http.NewResponseController(w), time.NewTicker(aliveEvery)
 	defer alive.Stop()
-	for batch := make([]byte, 4); err == nil; {
+	batch := make([]byte, 4) // a keepalive
+	for err == nil {
 		if err = out.SetWriteDeadline(time.Now().Add(silentTime)); err == nil {
 			_, _ = w.Write(batch) // Flush returns the error
 			err = out.Flush()
@@ -190,7 +193,8 @@ func (e *Entrance) Serve(w http.ResponseWriter, r *http.Request) {
 		case <-q.ready:
 			batch = e.links.take(q, batch)
 		case <-alive.C:
-			if batch = append(batch[:0], 0, 0, 0, 0); err == nil {
+			batch = append(batch[:0], 0, 0, 0, 0)
+			if err == nil {
 				_, err = e.peers.Admitted(r.TLS)
 			}
 		}
@@ -228,7 +232,8 @@ func (e *Entrance) keepDialers(ctx context.Context, others []client.Node) {
 	}
 }
 
-// receive hands a server's frames to the door until the connection fails. The links of the status say when two servers are apart.
+// receive writes a server's frames to the door until the connection fails. It reports no error, because the status has its own
+// test of the links between servers.
 func (e *Entrance) receive(ctx context.Context, peer client.Node) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -252,14 +257,15 @@ func (e *Entrance) receive(ctx context.Context, peer client.Node) {
 			return
 		}
 		silence.Reset(silentTime)
-		if e.links.hear(peer.Name); e.isGuests(buffer[:size]) {
+		e.links.hear(peer.Name)
+		if e.isGuestTraffic(buffer[:size]) {
 			_, _ = e.wiring.Write(buffer[:size]) // a packet may be lost
 		}
 	}
 }
 
-// isGuests reports whether a frame from another server is for a routed guest, or from one.
-func (e *Entrance) isGuests(frame []byte) bool {
+// isGuestTraffic reports whether a frame from another server is for a routed guest, or from one.
+func (e *Entrance) isGuestTraffic(frame []byte) bool {
 	p, ok := route.ParsePacket(frame[min(len(frame), tap.HeaderLen):])
 	if !ok {
 		return false
