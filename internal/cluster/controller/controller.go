@@ -21,7 +21,7 @@ type Controller struct {
 	Every time.Duration
 	// Vital says that the daemon does not count as working while a pass of this controller hangs.
 	Vital bool
-	// Pass returns why its work is not done. It is then tried again soon, and a failure that lasts is logged once.
+	// Pass does the work once. After an error it is tried again soon, and a failure that lasts is logged once.
 	Pass func(context.Context) error
 
 	began atomic.Pointer[time.Time] // of the pass that is under way
@@ -45,17 +45,22 @@ const quietTime = 30 * time.Second
 func (c *Controller) run(ctx context.Context, log *slog.Logger) {
 	woken, stop := Listen(c.Wakes...)
 	defer stop()
-	var failing time.Time // since when
-	for logged := false; ctx.Err() == nil; {
+	var failing time.Time // since when the passes have failed
+	logged := false
+	for ctx.Err() == nil {
 		c.began.Store(new(time.Now()))
 		err := c.Pass(ctx)
 		c.began.Store(nil)
 		sleep := c.Every
-		if err == nil {
+		if err != nil {
+			failing = cmp.Or(failing, time.Now())
+		}
+		switch {
+		case err == nil:
 			failing, logged = time.Time{}, false
-		} else if failing = cmp.Or(failing, time.Now()); time.Since(failing) < quietTime {
+		case time.Since(failing) < quietTime:
 			sleep = min(sleep, time.Second)
-		} else if !logged && ctx.Err() == nil {
+		case !logged && ctx.Err() == nil:
 			logged = true
 			log.Warn("a controller keeps failing", "controller", c.Name, "err", err)
 		}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fence runs the standard fence agents, which switch the power of a server through its BMC or its socket.
+// Package fence runs the standard fence agents, which switch the power of a server through its BMC or a switched socket.
 // An agent reads lines of NAME=VALUE, so no password shows in the list of processes.
 package fence
 
@@ -39,7 +39,8 @@ const (
 
 var agentName = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
 
-// The options that an agent may get. It runs as root, and others name a program or a file to write, or let a silent device count as off.
+// The options that an agent may get. The agent runs as root, and its other options can name a program, name a file to write, or
+// let a silent device count as off.
 var (
 	passwords     = []string{"password", "snmp_priv_passwd"}
 	secretOptions = append([]string{"hexadecimal_kg", "community"}, passwords...)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package older translates what the daemons and replicas of earlier releases say into today's types, and back. They keep running
-// beside newer ones during an upgrade. Their words can no longer change, so this package may decide by a text.
+// beside newer ones during an upgrade. Their messages can no longer change, so this package may match on the text.
 package older
 
 import (
@@ -17,7 +17,7 @@ import (
 	"tandem/internal/core/ft"
 )
 
-// Cause reads the cause from the words of a copy that runs an older release, and reports none.
+// Cause derives the cause of a change from its text, for a copy of an older release that reports no cause.
 func Cause(why string) ft.Cause {
 	switch {
 	case strings.HasSuffix(why, "it hands over"):
@@ -32,7 +32,11 @@ func Cause(why string) ft.Cause {
 
 // Unsupported reports whether a peer has refused a request because it lacks the route or one of the fields.
 func Unsupported(err error) bool {
-	return client.Missing(err) && strings.Contains(err.Error(), "no command") || err != nil && client.UnknownField.MatchString(err.Error())
+	if err == nil {
+		return false
+	}
+	lacksRoute := client.Missing(err) && strings.Contains(err.Error(), "no command")
+	return lacksRoute || client.UnknownField.MatchString(err.Error())
 }
 
 // ArgumentsForPeer adds to the arguments of an order the only two numbers that early daemons read.

@@ -15,12 +15,13 @@ import (
 	"tandem/internal/cluster/specs"
 )
 
-// A daemon up to 0.5 has no tasks, and keeps running for a while after the program is upgraded. These views make a task of what it tells.
+// A daemon up to 0.5 has no tasks, and keeps running for a while after the program is upgraded. These views present its reports
+// as tasks.
 
 // TaskView returns a task as it is now.
 type TaskView = func(context.Context) (client.Task, error)
 
-// taskOf is a task that has failed for a reason, or else is done or not.
+// taskOf returns a task that has failed if failure is set, and that is otherwise done or still running.
 func taskOf(done bool, failure error, result any) (t client.Task) {
 	if done {
 		t.State = client.TaskDone
@@ -32,8 +33,8 @@ func taskOf(done bool, failure error, result any) (t client.Task) {
 	return t
 }
 
-// because is the error for a reason that may be empty.
-func because(why, format string, args ...any) error {
+// errorIfReason returns an error that ends with the reason why, or nil if why is empty.
+func errorIfReason(why, format string, args ...any) error {
 	if why == "" {
 		return nil
 	}
@@ -47,7 +48,7 @@ func Move(daemon *client.Client, vm string, q client.MoveRequest) TaskView {
 		if v.Move == nil || v.Move.Role != q.Role || v.Move.To != q.To {
 			return taskOf(false, errors.New("this move was replaced by a newer one"), nil), err
 		}
-		return taskOf(v.Move.Done, because(v.Move.Over, "%s stays where it is", vm), nil), nil
+		return taskOf(v.Move.Done, errorIfReason(v.Move.Over, "%s stays where it is", vm), nil), nil
 	}
 }
 
@@ -57,19 +58,19 @@ func Filling(daemon *client.Client, vm *string) TaskView {
 		v, err := daemon.VM(ctx, *vm)
 		switch f := v.Filling; {
 		case client.Missing(err):
-			return taskOf(false, cmp.Or(unmade(ctx, daemon, *vm), err), nil), nil
+			return taskOf(false, cmp.Or(whyGone(ctx, daemon, *vm), err), nil), nil
 		case f == nil:
 			return taskOf(true, nil, nil), err
 		case f.Over != "":
-			return taskOf(false, because(v.Detail, "%s", *vm), nil), nil
+			return taskOf(false, errorIfReason(v.Detail, "%s", *vm), nil), nil
 		default:
 			return client.Task{Doing: "copying " + f.From, Progress: client.Progress{Done: f.Done, Total: f.Size}}, nil
 		}
 	}
 }
 
-// unmade says why a VM is gone whose disks were being filled.
-func unmade(ctx context.Context, daemon *client.Client, vm string) error {
+// whyGone says why a VM is gone whose disks were being filled.
+func whyGone(ctx context.Context, daemon *client.Client, vm string) error {
 	events, _ := daemon.Events(ctx, vm)
 	if n := len(events); n > 0 && events[n-1].Kind == client.Unmade {
 		return fmt.Errorf("%s: %s", vm, events[n-1].Text)
@@ -93,10 +94,11 @@ func Snapshot(daemon *client.Client, vm string, begun *client.SnapshotBegun) Tas
 	return func(ctx context.Context) (client.Task, error) {
 		list, err := daemon.Snapshots(ctx, vm)
 		i := slices.IndexFunc(list, func(s client.SnapshotInfo) bool { return s.Name == begun.Name })
-		if seen = cmp.Or(seen, time.Now()); i < 0 {
+		seen = cmp.Or(seen, time.Now())
+		if i < 0 {
 			return taskOf(false, unreported(vm, seen), nil), err
 		}
-		t := taskOf(list[i].State == client.SnapshotWhole, because(list[i].Error, "the snapshot failed"), list[i])
+		t := taskOf(list[i].State == client.SnapshotWhole, errorIfReason(list[i].Error, "the snapshot failed"), list[i])
 		t.Doing, t.Progress, seen = "copying the disks", list[i].Progress, time.Now()
 		return t, nil
 	}
@@ -113,7 +115,7 @@ func DiskMove(daemon *client.Client, before client.VMInfo, slot int) TaskView {
 		if specs.AddressIn(v.VM, slot) != specs.AddressIn(before.VM, slot) {
 			return taskOf(true, nil, nil), err
 		}
-		return taskOf(false, because(cmp.Or(m.Error, "the primary was lost during the copy; try again"), "disk %d of %s stays where it is", slot, v.Name), nil), err
+		return taskOf(false, errorIfReason(cmp.Or(m.Error, "the primary was lost during the copy; try again"), "disk %d of %s stays where it is", slot, v.Name), nil), err
 	}
 }
 
@@ -136,7 +138,7 @@ func Verification(daemon *client.Client, vm string, before *client.Verification)
 func Job(daemon *client.Client, vm string, begun *client.ArchiveJob) TaskView {
 	return func(ctx context.Context) (client.Task, error) {
 		j, err := daemon.ArchiveJob(ctx, vm, begun.ID)
-		t := taskOf(j.Phase == client.JobDone, because(j.Error, "%s", vm), nil)
+		t := taskOf(j.Phase == client.JobDone, errorIfReason(j.Error, "%s", vm), nil)
 		t.Doing, t.Progress, t.Warnings = string(j.Phase), j.Progress, j.Warnings
 		return t, err
 	}

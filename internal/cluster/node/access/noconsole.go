@@ -21,7 +21,7 @@ import (
 // guestAccess says how a request would reach the inside of a guest. It is empty if the request does not.
 type guestAccess = func(*http.Request) string
 
-// These judge the requests that can reach a guest or not.
+// These are for routes where it depends on the request whether it reaches a guest.
 var (
 	ByAttachedDisk = byRequest(func(q client.AttachRequest) string {
 		return unless(vmspec.IsReplicated(q.Disk), "attach a disk from a store, because the guest could boot from it, or it could hold another guest's data")
@@ -46,7 +46,7 @@ var (
 // Never is for a route that does not reach a guest.
 func Never(*http.Request) string { return "" }
 
-// Always is for a route that does. how completes "This token may not".
+// Always is for a route that always reaches a guest. how completes "This token may not".
 func Always(how string) func(*http.Request) string { return func(*http.Request) string { return how } }
 
 func unless(harmless bool, how string) string {

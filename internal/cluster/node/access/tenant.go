@@ -81,7 +81,7 @@ func (t tenant) deleteDisk(struct{}) error {
 	return t.checkDisk(client.Disk(world.ReplicatedPrefix + id))
 }
 
-// checkSpec judges what a VM has that it did not have before. So a tenant keeps what an administrator gave the VM.
+// checkSpec checks only what a VM did not have before, so a tenant keeps what an administrator has given the VM.
 func (t tenant) checkSpec(v client.VM, was client.Spec) error {
 	before, after := fieldsOf(was), fieldsOf(v.Spec)
 	for _, name := range slices.Sorted(maps.Keys(after)) {
@@ -193,7 +193,7 @@ func (t tenant) checkNetwork(network string) error {
 	return t.Refuse("connect to %.80q: give tap:NAME,bridge=BRIDGE, or a switch that the cluster already uses", network)
 }
 
-// checkMACs refuses another VM's address before the route does, whose message would name that VM.
+// checkMACs refuses another VM's MAC address. The route would refuse it too, but its message would name that VM.
 func (t tenant) checkMACs(v client.VM, was client.Spec) error {
 	others := &registry.Snapshot{VMs: slices.DeleteFunc(slices.Clone(t.cluster.VMs), func(v client.VM) bool { return t.HasVM(v.Name) })}
 	var f client.Failure

@@ -67,10 +67,10 @@ func (w *evacuating) dataLeft(ctx context.Context, r *tasks.Run, _ *registry.Sna
 	return len(only) - len(stays), err
 }
 
-// Undo puts the host back into service. What has left it stays where it is.
+// Undo puts the host back into service. The copies that have left the host stay where they are.
 func (w *evacuating) Undo(ctx context.Context, r *tasks.Run) error {
 	if t := r.Task(); t.CancelledBy == "" && t.Step != "" {
-		return nil // an operator has done that
+		return nil // an operator has already put it back
 	}
 	_, err := w.hosts.Change(ctx, w.Host, client.NodeChange{Evacuation: new("")})
 	return err

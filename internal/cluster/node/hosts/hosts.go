@@ -44,8 +44,12 @@ func NewHosts(rc *records.Records, ps *peers.Peers, mb *member.Member, rotation 
 	return hs
 }
 
-// Remove takes a machine out of the cluster for good. Other daemons refuse its certificate at once, and etcd does once it has
-// a new CA. With revoke=yes the machine may still be up, as it is if its key was stolen.
+// Remove takes a machine out of the cluster permanently. Other daemons refuse its certificate at once, and etcd does so once it
+// has a new CA. With revoke=yes the machine may still be up, for example because its key was stolen.
+//
+// A removal lets the machine's VMs start elsewhere, and gives up its data. So it is refused while a copy may run there, unless an
+// operator has confirmed that the machine is off. Without force=yes, it is also refused if the machine has the only copy of some
+// data.
 func (hs *Hosts) Remove(ctx context.Context, name string, query url.Values) (struct{}, error) {
 	revoke := query.Get("revoke") == "yes"
 	if !revoke {
@@ -93,8 +97,8 @@ func (hs *Hosts) Remove(ctx context.Context, name string, query url.Values) (str
 		}
 	}
 	i := slices.IndexFunc(members, func(m etcd.Member) bool { return m.Name == name })
-	// The record goes first: a member without one can't come back. If we end between the two,
-	// who asks again removes the member.
+	// The record is removed first, because a member without a record can't rejoin. If the daemon ends between the two steps,
+	// repeating the request removes the member.
 	if _, ok := s.Node(name); ok {
 		if err = hs.rotation.Rotate(ctx, c, s, name); errors.Is(err, certs.ErrLast) && !revoke {
 			err = c.SaveTrust(ctx, s, s.Trust, name)
@@ -138,7 +142,9 @@ func (hs *Hosts) awaitLease(ctx context.Context, name string) {
 // runsOn returns a VM that may have a copy on a host, or "".
 func runsOn(s *registry.Snapshot, host string) string {
 	for _, v := range s.VMs {
-		if s.Copies[v.Name][host].Alive || s.Claims[v.Name].Node == host && s.Copies[v.Name][host].Token == "" {
+		cp := s.Copies[v.Name][host]
+		unreported := s.Claims[v.Name].Node == host && cp.Token == ""
+		if cp.Alive || unreported {
 			return v.Name
 		}
 	}
@@ -148,24 +154,23 @@ func runsOn(s *registry.Snapshot, host string) string {
 // markCopiesEnded records that the copies of a host have ended, because an operator has confirmed that the host is off.
 func (hs *Hosts) markCopiesEnded(ctx context.Context, c *etcd.Client, s *registry.Snapshot, host string) error {
 	for _, v := range s.VMs {
-		is, cl := s.Copies[v.Name][host], s.Claims[v.Name]
-		if cl.Node == host && is.Token != cl.Owner { // it had no time to report
-			is = registry.Copy{Token: cl.Owner, Role: observe.RolePrimary, Epoch: cl.Epoch, Alive: true}
+		cp, cl := s.Copies[v.Name][host], s.Claims[v.Name]
+		if cl.Node == host && cp.Token != cl.Owner { // the host had no time to report this copy
+			cp = registry.Copy{Token: cl.Owner, Role: observe.RolePrimary, Epoch: cl.Epoch, Alive: true}
 		}
-		if !is.Alive {
+		if !cp.Alive {
 			continue
 		}
-		is.Alive, is.End, is.Why = false, control.EndKilled, "the host was declared dead and removed"
-		if err := c.SaveCopy(ctx, v.Name, host, is); err != nil {
+		cp.Alive, cp.End, cp.Why = false, control.EndKilled, "the host was declared dead and removed"
+		if err := c.SaveCopy(ctx, v.Name, host, cp); err != nil {
 			return err
 		}
-		hs.records.Event(ctx, c, v.Name, "process", is.Epoch, "the copy that ran on %s ended with that host", host)
+		hs.records.Event(ctx, c, v.Name, "process", cp.Epoch, "the copy that ran on %s ended with that host", host)
 	}
 	return nil
 }
 
-// dismissTime is how long etcd may refuse to remove a member. It first wants all members to have been connected for five
-// seconds.
+// dismissTime is how long etcd may refuse to remove a member. It refuses until all members have been connected for five seconds.
 const dismissTime = 30 * time.Second
 
 // removeMember removes a member from etcd, and follows changes of the connection meanwhile.
@@ -206,7 +211,8 @@ func (hs *Hosts) Change(ctx context.Context, name string, q client.NodeChange) (
 		if !slices.Contains([]string{"", observe.Evacuate, observe.ForceEvacuate}, *q.Evacuation) {
 			return client.Node{}, api.Refuse("evacuation %q: choose evacuate, force or an empty string", *q.Evacuation)
 		}
-		if h.Evacuation = *q.Evacuation; h.Evacuation == "" {
+		h.Evacuation = *q.Evacuation
+		if h.Evacuation == "" {
 			h.Reboot = nil
 		}
 	}

@@ -145,10 +145,10 @@ func newestHolders(s *registry.Snapshot, vm, disk string) (hosts []string) {
 	return hosts
 }
 
-// onlySnapshots lists the snapshots that a host has last reported, and that no other host has answered with.
+// onlySnapshots lists the snapshots that a host had in its last report, and that no other host which has just answered has.
 func onlySnapshots(marks snapshots.SnapshotMarks, host string, reported, answered map[string]registry.Inventory) (list []client.OnlyCopy) {
 	has, known := reported[host]
-	if !known && len(marks.View.Claims) > 0 { // A cluster that has never had a VM has no snapshots.
+	if !known && len(marks.View.Claims) > 0 { // a cluster that has never had a VM has no snapshots
 		return []client.OnlyCopy{{Kind: client.UnknownSnapshots, Stays: "upgrade " + host}}
 	}
 	for _, vm := range slices.Sorted(maps.Keys(has)) {

@@ -24,9 +24,9 @@ func (ps *Peers) Admitted(s *tls.ConnectionState) (client.Node, error) {
 	}
 	leaf := s.PeerCertificates[0]
 	h, ok := ps.holder(leaf, ps.records.Newest())
-	if !ok && ps.signed(leaf) { // a moment ago, perhaps
-		if _, look, err := ps.records.Load(context.Background()); err == nil {
-			h, ok = ps.holder(leaf, look)
+	if !ok && ps.isSignedByCA(leaf) { // the key may have been recorded only a moment ago
+		if _, snap, err := ps.records.Load(context.Background()); err == nil {
+			h, ok = ps.holder(leaf, snap)
 		}
 	}
 	if !ok {
@@ -37,34 +37,35 @@ func (ps *Peers) Admitted(s *tls.ConnectionState) (client.Node, error) {
 
 // holder returns the host whose record has the key of a certificate. An older daemon records no key, and is recognized by its
 // address until the first rotation.
-func (ps *Peers) holder(leaf *x509.Certificate, look *registry.Snapshot) (client.Node, bool) {
+func (ps *Peers) holder(leaf *x509.Certificate, snap *registry.Snapshot) (client.Node, bool) {
 	key := certs.KeyID(leaf)
-	for _, h := range look.Nodes {
-		early := h.Certificate.Key == "" && look.Trust.Round == 0
-		if h.Certificate.Key == key || early && ps.signed(leaf) && leaf.VerifyHostname(h.Address) == nil {
+	for _, h := range snap.Nodes {
+		keyless := h.Certificate.Key == "" && snap.Trust.Round == 0
+		if h.Certificate.Key == key || keyless && ps.isSignedByCA(leaf) && leaf.VerifyHostname(h.Address) == nil {
 			return h, true
 		}
 	}
 	return client.Node{}, false
 }
 
-// signed reports that a certificate is of the newest CA that we know.
-func (ps *Peers) signed(leaf *x509.Certificate) bool {
-	is, err := ps.Identity()
+// isSignedByCA reports whether a certificate was issued by the newest CA that this host knows.
+func (ps *Peers) isSignedByCA(leaf *x509.Certificate) bool {
+	identity, err := ps.Identity()
 	if err != nil {
 		return false
 	}
-	cas, err := certs.Parse(is.CA)
+	cas, err := certs.Parse(identity.CA)
 	return err == nil && leaf.CheckSignatureFrom(cas[0]) == nil
 }
 
-// Identity is what this host shows and whom it trusts, by its files.
+// Identity is this host's certificate and the CAs that it trusts.
 type Identity struct {
 	Leaf  *x509.Certificate
 	Chain []*x509.Certificate
 	CA    []byte
 }
 
+// Identity reads this host's Identity from its files.
 func (ps *Peers) Identity() (i Identity, err error) {
 	b, err := os.ReadFile(ps.local.PKI(local.HostPair + ".pem"))
 	if err == nil {

@@ -35,12 +35,13 @@ func NewPeers(lh *local.Host, rc *records.Records) *Peers {
 	return &Peers{local: lh, records: rc}
 }
 
-// Daemons ask each other at the port where hosts join, and authenticate each other with the cluster's CA.
+// PeerPath is the prefix of the routes between daemons. They use the port where hosts join, and authenticate each other with the
+// cluster's CA.
 const PeerPath = "/v1/peer/"
 
 // peerTLS authenticates both daemons with the cluster's CA.
 func (ps *Peers) peerTLS(address string) (*tls.Config, error) {
-	pair, err := tls.LoadX509KeyPair(ps.local.PKI(local.HostPair+".pem"), ps.local.PKI(local.HostPair+".key")) // one that has expired proves the key, too
+	pair, err := tls.LoadX509KeyPair(ps.local.PKI(local.HostPair+".pem"), ps.local.PKI(local.HostPair+".key")) // even an expired certificate proves the possession of its key
 	if err != nil {
 		return nil, err
 	}
@@ -54,10 +55,11 @@ func (ps *Peers) peerTLS(address string) (*tls.Config, error) {
 }
 
 const (
-	PeerTime  = 5 * time.Second // that another daemon may take for the first word
+	PeerTime  = 5 * time.Second // how long another daemon may take to begin its answer
 	MaxAnswer = 16 << 20        // bytes of its answer
 )
 
+// DialPeer opens an authenticated connection to another daemon.
 func (ps *Peers) DialPeer(ctx context.Context, peer client.Node) (net.Conn, error) {
 	conf, err := ps.peerTLS(peer.Address)
 	if err != nil {
@@ -76,7 +78,7 @@ func (ps *Peers) DialPeer(ctx context.Context, peer client.Node) (net.Conn, erro
 	return nil, fmt.Errorf("the daemon of %s does not answer: %w", peer.Name, err)
 }
 
-// PeerClient asks other daemons.
+// PeerClient returns an HTTP client for requests to one other daemon.
 func (ps *Peers) PeerClient(peer client.Node, timeout time.Duration) *http.Client {
 	return &http.Client{Timeout: timeout, Transport: &http.Transport{IdleConnTimeout: PeerTime,
 		DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return ps.DialPeer(ctx, peer) }}}
@@ -84,13 +86,13 @@ func (ps *Peers) PeerClient(peer client.Node, timeout time.Duration) *http.Clien
 
 // AskPeer asks another daemon, once. A timeout of 0 is none.
 func (ps *Peers) AskPeer(ctx context.Context, peer client.Node, timeout time.Duration, method, path string, in, out any) error {
-	by := ps.PeerClient(peer, timeout)
-	defer by.CloseIdleConnections()
-	return ps.AskBy(ctx, by, peer, method, path, in, out)
+	httpClient := ps.PeerClient(peer, timeout)
+	defer httpClient.CloseIdleConnections()
+	return ps.AskBy(ctx, httpClient, peer, method, path, in, out)
 }
 
 // AskBy is AskPeer with a client that the caller keeps.
-func (ps *Peers) AskBy(ctx context.Context, by *http.Client, peer client.Node, method, path string, in, out any) error {
+func (ps *Peers) AskBy(ctx context.Context, httpClient *http.Client, peer client.Node, method, path string, in, out any) error {
 	var body io.Reader
 	if in != nil {
 		b, err := json.Marshal(in)
@@ -103,7 +105,7 @@ func (ps *Peers) AskBy(ctx context.Context, by *http.Client, peer client.Node, m
 	if err != nil {
 		return err
 	}
-	resp, err := by.Do(req)
+	resp, err := httpClient.Do(req)
 	if err != nil {
 		return err
 	}
@@ -117,7 +119,7 @@ func (ps *Peers) AskBy(ctx context.Context, by *http.Client, peer client.Node, m
 	return json.NewDecoder(io.LimitReader(resp.Body, MaxAnswer)).Decode(out)
 }
 
-// AskAny asks other daemons, all at once, and returns the first answer that fits.
+// AskAny asks other daemons concurrently, and returns the first answer that fits.
 func AskAny[T any](ctx context.Context, ps *Peers, peers []string, method, path string, in any, fits func(T) bool) (T, error) {
 	type answer struct {
 		v   T
@@ -164,7 +166,7 @@ func AskEach[T any](ctx context.Context, ps *Peers, s *registry.Snapshot, path s
 	var asking sync.WaitGroup
 	for i, peer := range peers {
 		timeout := PeerTime
-		if _, up := s.Alive[peer.Name]; !up { // Its daemon may have only just started.
+		if _, up := s.Alive[peer.Name]; !up { // its daemon may have only just started
 			timeout = local.Tick
 		}
 		asking.Go(func() {

@@ -17,19 +17,19 @@ import (
 // stallTime is how long a transfer may go without a byte before it is given up.
 const stallTime = 30 * time.Second
 
-// GetFromPeer returns the body of an answer that may take as long as it keeps coming.
+// GetFromPeer returns the body of an answer. The transfer has no time limit, as long as data keeps coming.
 func (ps *Peers) GetFromPeer(ctx context.Context, peer client.Node, path string) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	by := ps.PeerClient(peer, 0)
+	httpClient := ps.PeerClient(peer, 0)
 	r := &stallReader{
 		timer: time.AfterFunc(stallTime, func() { cancel(fmt.Errorf("%s has sent nothing for %v", peer.Name, stallTime)) }),
-		end:   func() { cancel(nil); by.CloseIdleConnections() },
+		end:   func() { cancel(nil); httpClient.CloseIdleConnections() },
 	}
 	defer r.timer.Stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+peer.Join+PeerPath+path, nil)
 	var resp *http.Response
 	if err == nil {
-		resp, err = by.Do(req) //nolint:bodyclose // stallReader.Close closes it
+		resp, err = httpClient.Do(req) //nolint:bodyclose // stallReader.Close closes it
 	}
 	if err != nil {
 		r.end()
@@ -92,7 +92,7 @@ func (ps *Peers) OpenPeerStream(ctx context.Context, peer client.Node, path stri
 		return nil, err
 	}
 	if resp.StatusCode == http.StatusOK {
-		return watched{resp.Body, peer.Name}, nil
+		return stallGuard{resp.Body, peer.Name}, nil
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNotFound && !slices.Contains(resp.Header["Content-Type"], "application/json") {
@@ -101,13 +101,13 @@ func (ps *Peers) OpenPeerStream(ctx context.Context, peer client.Node, path stri
 	return nil, client.Problem(resp)
 }
 
-// watched is a stream from another host that fails if the host sends nothing for streamStallTime.
-type watched struct {
+// stallGuard is a stream from another host that fails if the host sends nothing for streamStallTime.
+type stallGuard struct {
 	io.ReadCloser
 	host string
 }
 
-func (w watched) Read(b []byte) (int, error) {
+func (w stallGuard) Read(b []byte) (int, error) {
 	timer := time.AfterFunc(streamStallTime, func() { w.Close() })
 	n, err := w.ReadCloser.Read(b)
 	if !timer.Stop() {

@@ -66,7 +66,8 @@ func (pl *Planner) gaps(trial *registry.Snapshot, affected func(cluster.Instance
 		removes := slices.ContainsFunc(d.Actions, func(a cluster.Action) bool {
 			return a.VM == in.VM && (a.Kind == cluster.SwapRoles || a.Kind == cluster.StopBackup || a.Kind == cluster.MigrateBackup)
 		})
-		if !removes || !v.FT || !affected(in) || in.Count(cluster.Protected) != 1 {
+		losesOnlyBackup := removes && v.FT && in.Count(cluster.Protected) == 1
+		if !losesOnlyBackup || !affected(in) {
 			continue
 		}
 		reason := "no other host can take one more copy"

@@ -17,8 +17,8 @@ import (
 	"tandem/internal/cluster/specs"
 )
 
-// Mover runs the tasks that move a copy of a VM. Such a task gives the planners of all releases their order in VM.Move,
-// and follows it until the primary's host has ended it.
+// Mover runs the tasks that move a copy of a VM. Such a task writes its order into VM.Move, which the planners of all releases
+// read, and follows the order until the primary's host has ended it.
 type Mover struct {
 	planner *Planner
 	tasks   *tasks.Runner
@@ -36,7 +36,8 @@ func (mv *Mover) Move(ctx context.Context, name string, q client.MoveRequest) (v
 	w := &moving{rc, name, client.Move{Role: q.Role, To: q.To, From: q.From, Since: time.Now().Unix()}}
 	accept := func(ctx context.Context, r *tasks.Run) error {
 		c, s, now, err := rc.LoadVM(ctx, name)
-		if v = now; err == nil {
+		v = now
+		if err == nil {
 			err = mv.planner.checkMove(s, v, q)
 		}
 		if need := spaceForMove(s, v, q.To); err == nil && need > 0 {
@@ -86,6 +87,7 @@ func (w *moving) Phases() []tasks.Phase {
 func (w *moving) follow(ctx context.Context, r *tasks.Run) error {
 	return r.Follow(ctx, func(s *registry.Snapshot) (bool, error) {
 		v, exists := s.VM(w.VM)
+		overdue := time.Since(time.Unix(w.Move.Since, 0)) > moveTime
 		host := s.Claims[w.VM].Node
 		switch _, up := s.Alive[host]; {
 		case !exists || v.Deleted:
@@ -94,7 +96,7 @@ func (w *moving) follow(ctx context.Context, r *tasks.Run) error {
 			return false, tasks.Cancelled("this move was replaced by a newer one")
 		case v.Move.Over != "":
 			return false, api.Refuse("%s stays where it is: %s", w.VM, v.Move.Over)
-		case !v.Move.Done && !up && (!v.Power || time.Since(time.Unix(w.Move.Since, 0)) > moveTime):
+		case !v.Move.Done && !up && (!v.Power || overdue):
 			return false, api.Refuse("%s stays where it is: its host %s is down", w.VM, host)
 		}
 		r.Progress(cloneProgress(s.Copies[w.VM][host], uint64(s.States[w.VM].Memory)))
@@ -107,7 +109,7 @@ func cloneProgress(c registry.Copy, memory uint64) client.Progress {
 	return client.Progress{Done: c.Resynced + memory*uint64(c.Progress)/1000, Total: c.Resynced + c.ResyncLeft + memory}
 }
 
-// handoverTime is how long a handover that was ordered just before a cancellation may take to show.
+// handoverTime is how long a handover that was ordered just before a cancellation may take to appear in the records.
 const handoverTime = 2 * time.Second
 
 // Undo withdraws the order. The planner then stops the copy that is one too many.

@@ -53,15 +53,15 @@ func (pl *Planner) NoteHosts(s *registry.Snapshot, now time.Time) {
 	}
 }
 
-// Plan returns the actions that are due, and the status of each VM. under are the actions in progress on this host.
-func (pl *Planner) Plan(s *registry.Snapshot, now time.Time, under map[string]observe.Doing) (cluster.Decision, cluster.Observed, error) {
-	desired, observed := pl.observe(s, now, under)
+// Plan returns the actions that are due, and the status of each VM. inProgress has the actions under way on this host, by VM.
+func (pl *Planner) Plan(s *registry.Snapshot, now time.Time, inProgress map[string]observe.Doing) (cluster.Decision, cluster.Observed, error) {
+	desired, observed := pl.observe(s, now, inProgress)
 	d, err := cluster.Plan(desired, observed)
 	return d, observed, err
 }
 
 // observe converts the records to the planner's input.
-func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string]observe.Doing) (d cluster.Desired, o cluster.Observed) {
+func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[string]observe.Doing) (d cluster.Desired, o cluster.Observed) {
 	pl.mu.Lock()
 	defer pl.mu.Unlock()
 	votes := pl.records.Votes()
@@ -75,7 +75,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 			o.Hosts = append(o.Hosts, host)
 		}
 	}
-	y := judge.SurveyOf(s, now)
+	survey := judge.SurveyOf(s, now)
 	for _, v := range s.VMs {
 		vm := observe.DesiredOf(v)
 		vm.Host = judge.StartHost(s, v)
@@ -88,18 +88,22 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 		in.Answers = pl.GuestIsUp != nil && pl.GuestIsUp(v.Name, uint64(in.Epoch))
 		observe.ObserveDisks(s, v, &vm, &in)
 		observe.NeedCPUModel(s, v, in, &vm, o.Hosts)
-		y.ObserveFitness(v, &in)
+		survey.ObserveFitness(v, &in)
 		judge.ObserveCopies(s.Copies[v.Name], &in)
 		d.VMs = append(d.VMs, vm)
 		in.Arbiter, in.Reserved = votes.Enough(), s.Claims[v.Name].Reserved
-		if in.Endangered = in.Reserved || votes.Endangered(in); s.IsPair() {
-			in.Endangered = !in.Reserved // the judge says what two servers can't survive even then
+		if s.IsPair() {
+			in.Endangered = !in.Reserved // package judge reports what two servers can't survive even with a reservation
+		} else {
+			in.Endangered = in.Reserved || votes.Endangered(in)
 		}
 		in.Fence = in.Fence && votes.Fences(in)
-		if x, is := under[v.Name]; is && x.Until.After(now) && in.Primary.State != cluster.Dead && in.Primary.State != cluster.PoweredOff {
-			in.Doing = x.Kind
+		ended := in.Primary.State == cluster.Dead || in.Primary.State == cluster.PoweredOff
+		if doing, busy := inProgress[v.Name]; busy && doing.Until.After(now) && !ended {
+			in.Doing = doing.Kind
 		}
-		if in.Epoch > 0 || in.Primary.State != cluster.NoCopy || in.Failures > 0 || in.Replicated || len(in.Unfit) > 0 {
+		hasPast := in.Epoch > 0 || in.Primary.State != cluster.NoCopy || in.Failures > 0
+		if hasPast || in.Replicated || len(in.Unfit) > 0 {
 			o.VMs = append(o.VMs, in)
 		}
 	}

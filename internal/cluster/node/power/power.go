@@ -61,14 +61,14 @@ func timeoutsOf(q client.ShutdownRequest) (guest, moves time.Duration, err error
 	return cmp.Or(time.Duration(q.Timeout)*time.Second, defaultTimeout), cmp.Or(time.Duration(q.MoveTimeout)*time.Second, defaultTimeout), err
 }
 
-// shutDownAll shuts some guests down side by side. ended reports whether one of them is off.
+// shutDownAll shuts some guests down concurrently. ended reports whether a VM is off.
 func (m *Manager) shutDownAll(ctx context.Context, vms []string, timeout time.Duration, ended func(vm string) bool) []client.VMOutcome {
 	list := make([]client.VMOutcome, len(vms))
 	var wg sync.WaitGroup
 	for i, vm := range vms {
 		wg.Go(func() {
 			list[i] = client.VMOutcome{VM: vm, Outcome: client.ShutDown}
-			if m.insist(ctx, vm, relay.Shutdown, timeout, ended) == nil {
+			if m.repeatCommand(ctx, vm, relay.Shutdown, timeout, ended) == nil {
 				return
 			}
 			if ctx.Err() != nil {
@@ -76,7 +76,7 @@ func (m *Manager) shutDownAll(ctx context.Context, vms []string, timeout time.Du
 				return
 			}
 			list[i].Outcome = client.PoweredOff
-			if err := m.insist(ctx, vm, relay.PowerOff, powerOffTime, ended); err != nil {
+			if err := m.repeatCommand(ctx, vm, relay.PowerOff, powerOffTime, ended); err != nil {
 				list[i].Outcome, list[i].Error = client.StillRuns, err.Error()
 			}
 		})
@@ -85,13 +85,16 @@ func (m *Manager) shutDownAll(ctx context.Context, vms []string, timeout time.Du
 	return list
 }
 
-// insist repeats a command until a VM has ended. After the timeout it returns the error of the last try.
-func (m *Manager) insist(ctx context.Context, vm string, command relay.Command, timeout time.Duration, ended func(vm string) bool) (err error) {
+// repeatCommand repeats a command until a VM has ended. After the timeout it returns the error of the last try.
+func (m *Manager) repeatCommand(ctx context.Context, vm string, command relay.Command, timeout time.Duration, ended func(vm string) bool) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for next := time.Now(); !ended(vm); {
+	next := time.Now()
+	for !ended(vm) {
 		if now := time.Now(); !now.Before(next) && ctx.Err() == nil {
-			if err, next = m.relay.Command(ctx, vm, command), now.Add(askAgain); err != nil {
+			err = m.relay.Command(ctx, vm, command)
+			next = now.Add(askAgain)
+			if err != nil {
 				next = now.Add(time.Second)
 			}
 		}

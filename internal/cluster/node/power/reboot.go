@@ -40,17 +40,19 @@ func (m *Manager) PrepareReboot(ctx context.Context, q client.ShutdownRequest) (
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.Moved})
 		}
 	}
-	// Another host that reboots may be handing a VM to this one, if it has looked before this reboot was recorded.
+	// Another host that reboots may be handing a VM over to this host, if it has read the records before this reboot was in them.
 	handled := map[string]bool{}
 	for end := time.Now().Add(timeout + powerOffTime); ; time.Sleep(local.Tick) {
 		m.awaitHandovers(ctx)
 		s := m.freshRecords(ctx)
-		expecting := m.hasEtcd() && slices.ContainsFunc(m.table.Replicas(), func(p processes.Replica) bool { return !handled[p.Token] && isLeaving(s, s.Claims[p.VM].Node) })
+		mayGetHandover := func(p processes.Replica) bool { return !handled[p.Token] && isLeaving(s, s.Claims[p.VM].Node) }
+		expecting := m.hasEtcd() && slices.ContainsFunc(m.table.Replicas(), mayGetHandover)
 		primaries := slices.DeleteFunc(m.primariesHere(), func(p processes.Replica) bool { return handled[p.Token] })
 		for _, p := range primaries {
 			handled[p.Token] = true
 		}
-		if outcomes = append(outcomes, m.release(ctx, s, primaries, timeout)...); !expecting || time.Now().After(end) {
+		outcomes = append(outcomes, m.release(ctx, s, primaries, timeout)...)
+		if !expecting || time.Now().After(end) {
 			return append(outcomes, m.awaitAddresses(ctx, outcomes, moves)...), nil
 		}
 	}
@@ -61,11 +63,11 @@ func (m *Manager) PrepareReboot(ctx context.Context, q client.ShutdownRequest) (
 func (m *Manager) awaitHandovers(ctx context.Context) {
 	for end := time.Now().Add(powerOffTime); m.hasEtcd() && time.Now().Before(end); time.Sleep(local.Tick) {
 		s := m.freshRecords(ctx)
-		succeeded := func(p processes.Replica) bool {
+		handedOver := func(p processes.Replica) bool {
 			claim := s.Claims[p.VM]
 			return claim.Owner != p.Token && uint64(claim.Epoch) > p.Status.Epoch
 		}
-		if !slices.ContainsFunc(m.primariesHere(), succeeded) {
+		if !slices.ContainsFunc(m.primariesHere(), handedOver) {
 			return
 		}
 	}
@@ -101,11 +103,11 @@ func (m *Manager) awaitLossOfVote() {
 func (m *Manager) release(ctx context.Context, s *registry.Snapshot, primaries []processes.Replica, timeout time.Duration) (outcomes []client.VMOutcome) {
 	var stuck []string
 	for _, p := range primaries {
-		switch heir, has := heirOf(s, p.VM); {
+		switch successor, has := successorOf(s, p.VM); {
 		case p.Status.State != control.Protected || !has:
 			stuck = append(stuck, p.VM)
-			m.record(ctx, startAgain(p.VM)) // first, so that it holds if the host goes down early
-		case m.hasEtcd() && m.table.PrepareHandover(p.VM) == nil && p.Client.SwitchTo(heir.Token) == nil:
+			m.record(ctx, startAgain(p.VM)) // before the shutdown, so that it is recorded even if the host goes down early
+		case m.hasEtcd() && m.table.PrepareHandover(p.VM) == nil && p.Client.SwitchTo(successor.Token) == nil:
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.Moved})
 		default:
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.FailsOver})
@@ -114,8 +116,8 @@ func (m *Manager) release(ctx context.Context, s *registry.Snapshot, primaries [
 	return append(outcomes, m.shutDownAll(ctx, stuck, timeout, m.hasLeft)...)
 }
 
-// heirOf returns a backup of a VM whose host is not about to reboot.
-func heirOf(s *registry.Snapshot, vm string) (registry.Backup, bool) {
+// successorOf returns a backup of a VM whose host is not about to reboot.
+func successorOf(s *registry.Snapshot, vm string) (registry.Backup, bool) {
 	for _, b := range s.States[vm].Standing(s.Claims[vm]) {
 		if !isLeaving(s, b.Host) {
 			return b, true
@@ -148,7 +150,7 @@ func (m *Manager) noteReboot(ctx context.Context, c *etcd.Client, s *registry.Sn
 	return c.SaveNode(ctx, s, me)
 }
 
-// startAgain returns the change that has a running VM started once its guest has powered off.
+// startAgain returns a change of the records that starts a running VM again once its guest has powered off.
 func startAgain(vm string) func(context.Context, *etcd.Client, *registry.Snapshot) error {
 	return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 		v, exists := s.VM(vm)
@@ -168,7 +170,7 @@ func (m *Manager) canEmptyFurther(ctx context.Context) bool {
 	}
 	_, s, err := m.records.Load(ctx)
 	if err != nil {
-		return true // hasEtcd says so soon, if it lasts
+		return true // if the error lasts, hasEtcd soon becomes false
 	}
 	d, _, err := m.planner.Plan(s, time.Now(), nil)
 	return err == nil && slices.ContainsFunc(d.VMs, func(st cluster.Status) bool {

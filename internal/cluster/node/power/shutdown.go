@@ -16,8 +16,8 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// ShutDown shuts all guests down, those with the highest start order first. Without a quorum it reaches
-// only this host's. It continues if the caller goes away.
+// ShutDown shuts all guests down, those with the highest start order first. Without a quorum it reaches only the guests on this
+// host. It continues if the caller goes away.
 func (m *Manager) ShutDown(ctx context.Context, q client.ShutdownRequest) ([]client.VMOutcome, error) {
 	timeout, _, err := timeoutsOf(q)
 	if err != nil {
@@ -85,7 +85,8 @@ func (m *Manager) runningVMs(ctx context.Context) (vms []client.VM) {
 	return vms
 }
 
-// noteShutdown returns the change that adds VMs to the record. Both servers of one UPS may run the command.
+// noteShutdown returns a change that adds VMs to the record of the shutdown. It keeps the VMs that are already there, because
+// both servers of one UPS may run the command.
 func (m *Manager) noteShutdown(vms []client.VM, boots map[string]string, by string) func(context.Context, *etcd.Client, *registry.Snapshot) error {
 	return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 		next := &registry.Shutdown{By: by, Boots: boots}
@@ -97,8 +98,9 @@ func (m *Manager) noteShutdown(vms []client.VM, boots map[string]string, by stri
 		}
 		for _, old := range vms {
 			v, exists := s.VM(old.Name)
-			if entry := (registry.ShutDownVM{Name: v.Name, Made: v.Made, Asked: v.Asked}); exists && !slices.ContainsFunc(next.VMs, func(e registry.ShutDownVM) bool { return e.Name == v.Name }) {
-				next.VMs = append(next.VMs, entry)
+			isListed := slices.ContainsFunc(next.VMs, func(e registry.ShutDownVM) bool { return e.Name == v.Name })
+			if exists && !isListed {
+				next.VMs = append(next.VMs, registry.ShutDownVM{Name: v.Name, Made: v.Made, Asked: v.Asked})
 			}
 		}
 		return c.SaveShutdown(ctx, s, next)

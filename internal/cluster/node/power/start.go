@@ -49,14 +49,15 @@ func (m *Manager) Start(ctx context.Context) ([]string, error) {
 	return vms, err
 }
 
-// markStarting records that the VMs are to start. Whoever does that first shows the task.
+// markStarting records that the VMs are to start. The daemon that does so first also begins the task that shows the start.
 func markStarting(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 	next := *s.Shutdown
 	next.Starting = true
 	return c.SaveShutdown(ctx, s, &next)
 }
 
-// starting is the work of the task that shows a start. The record of the shutdown drives that, as it does on older releases.
+// starting is the task that shows the progress of a start. It only watches: the record of the shutdown drives the start, as on
+// older releases.
 type starting struct{}
 
 func (*starting) Phases() []tasks.Phase {
@@ -82,7 +83,7 @@ func (m *Manager) StartAfterShutdown(ctx context.Context, c *etcd.Client, s *reg
 	if !due {
 		return nil
 	}
-	if next != nil && !s.Shutdown.Starting { // the first group follows in the next turn
+	if next != nil && !s.Shutdown.Starting { // the first group follows in the next pass
 		err := markStarting(ctx, c, s)
 		if err == nil {
 			m.local.Go(func() { m.showStart(ctx) })
@@ -111,7 +112,9 @@ func nextGroup(s *registry.Snapshot, isUp func(vm string) bool, now time.Time) (
 		return nil, nil, true
 	}
 	booting := slices.ContainsFunc(r.Awaited, func(vm string) bool { return !isUp(vm) })
-	if !r.Starting && !hasBooted(s) || booting && now.Sub(r.Since).Abs() < groupTime {
+	powerIsBack := r.Starting || hasBooted(s)
+	awaitsGroup := booting && now.Sub(r.Since).Abs() < groupTime
+	if !powerIsBack || awaitsGroup {
 		return nil, nil, false
 	}
 	orderOf := func(e registry.ShutDownVM) int { v, _ := s.VM(e.Name); return v.Spec.StartOrder }
@@ -122,7 +125,7 @@ func nextGroup(s *registry.Snapshot, isUp func(vm string) bool, now time.Time) (
 			next.VMs = append(next.VMs, e)
 			continue
 		}
-		if v, _ := s.VM(e.Name); !observe.IsOn(s, v) { // one that was cut off before it had shut down restarts by itself
+		if v, _ := s.VM(e.Name); !observe.IsOn(s, v) { // a VM that lost power before it had shut down restarts by itself
 			group = append(group, v)
 		}
 		next.Awaited = append(next.Awaited, e.Name)
@@ -138,7 +141,7 @@ func waiting(s *registry.Snapshot) []registry.ShutDownVM {
 	})
 }
 
-// underWay reports whether the daemon that shuts the guests down is still at it.
+// underWay reports whether a daemon is still shutting the guests down.
 func underWay(s *registry.Snapshot) bool {
 	return s.Shutdown.By != "" && slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return s.Alive[h.Name].Boot == s.Shutdown.By })
 }

@@ -46,11 +46,11 @@ func (f *Follower) Keep(ctx context.Context, c *etcd.Client) error {
 }
 
 func (f *Follower) follow(ctx context.Context, c *etcd.Client, peer client.Node) {
-	by := f.peers.PeerClient(peer, askTime)
-	defer by.CloseIdleConnections()
+	httpClient := f.peers.PeerClient(peer, askTime)
+	defer httpClient.CloseIdleConnections()
 	for has := int64(0); f.records.Client() == c; {
 		var fresh registry.Fresh
-		if f.peers.AskBy(ctx, by, peer, "GET", fmt.Sprint("alive?has=", has), nil, &fresh) != nil {
+		if f.peers.AskBy(ctx, httpClient, peer, "GET", fmt.Sprint("alive?has=", has), nil, &fresh) != nil {
 			return
 		}
 		if fresh.Serial != has {

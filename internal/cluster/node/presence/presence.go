@@ -2,9 +2,9 @@
 
 // Package presence tells the cluster that this server is up, and what it sees.
 //
-// The lease says that it is up, and its Alive record is written when a fact in it changes. The times and counters in that
-// record change all day, so the other daemons fetch them from here (follow.go). While some machine does not, because it
-// runs an older release or can't reach this daemon, they are written to etcd too.
+// The lease says that the server is up, and its Alive record is written when a fact in the record changes. The times and counters
+// in that record change constantly, so the other daemons fetch them from this daemon (follow.go). While some machine does not
+// fetch them, because it runs an older release or can't reach this daemon, they are written to etcd too.
 package presence
 
 import (
@@ -34,7 +34,7 @@ const (
 // Announcer keeps this server's lease and its Alive record.
 type Announcer struct {
 	records *records.Records
-	changed controller.Signal // newest has
+	changed controller.Signal // newest has changed
 
 	saved registry.Alive // only Announce uses it
 
@@ -52,8 +52,8 @@ func NewAnnouncer(rc *records.Records) *Announcer {
 	return &Announcer{records: rc, asked: map[string]time.Time{}}
 }
 
-// State reports whether this server has tried to announce itself through a client, and why etcd does not hear it.
-// A full etcd is no such reason, because the voters' controller reports that.
+// State reports whether this server has tried to announce itself through a client, and returns the error if that has failed. It
+// leaves out the error of a full etcd, because the controller of the voters reports that.
 func (an *Announcer) State(c *etcd.Client) (tried bool, _ error) {
 	an.mu.Lock()
 	defer an.mu.Unlock()
@@ -84,7 +84,7 @@ func (an *Announcer) Renew(ctx context.Context, c *etcd.Client) {
 func (an *Announcer) Announce(ctx context.Context, c *etcd.Client, a registry.Alive) {
 	beat := an.beatOf(c)
 	var err error
-	if !beat.IsStored() || !reflect.DeepEqual(a, an.saved) && (!an.allFollow() || !reflect.DeepEqual(a.Timeless(), an.saved.Timeless())) {
+	if !beat.IsStored() || an.mustStore(a) {
 		an.saved, err = a, beat.Save(ctx, a)
 	}
 	an.mu.Lock()
@@ -99,7 +99,16 @@ func (an *Announcer) Announce(ctx context.Context, c *etcd.Client, a registry.Al
 	an.changed.Raise()
 }
 
-// allFollow reports whether all other machines fetch this server's times. One that is down has them in etcd when it returns.
+// mustStore reports whether a record has changed in a way that some machine can learn only from etcd.
+func (an *Announcer) mustStore(a registry.Alive) bool {
+	if reflect.DeepEqual(a, an.saved) {
+		return false
+	}
+	return !an.allFollow() || !reflect.DeepEqual(a.Timeless(), an.saved.Timeless())
+}
+
+// allFollow reports whether all other machines fetch this server's times. A machine that is down does not, so it finds them in
+// etcd when it returns.
 func (an *Announcer) allFollow() bool {
 	s := an.records.Newest()
 	an.mu.Lock()
@@ -110,7 +119,7 @@ func (an *Announcer) allFollow() bool {
 	})
 }
 
-// Next returns this server's record to a machine as soon as it differs from the one that the machine has, or after holdTime.
+// Next returns this server's record to a machine as soon as its serial number differs from has, or after holdTime.
 func (an *Announcer) Next(ctx context.Context, machine string, has int64) registry.Fresh {
 	ctx, cancel := context.WithTimeout(ctx, holdTime)
 	defer cancel()
@@ -118,7 +127,8 @@ func (an *Announcer) Next(ctx context.Context, machine string, has int64) regist
 	defer stop()
 	an.mu.Lock()
 	defer an.mu.Unlock()
-	if an.asked[machine] = time.Now(); an.newest.Serial == has {
+	an.asked[machine] = time.Now()
+	if an.newest.Serial == has {
 		an.mu.Unlock()
 		select {
 		case <-ctx.Done():

@@ -23,11 +23,11 @@ import (
 	"tandem/internal/host/control"
 )
 
-// A VM has one order (registry.Backup) for each backup. The daemon of the epoch's owner keeps the list.
-// With several backups, a backup outlives epochs and even its primary: a claim names the backups that
-// remain, and the winner's daemon then takes their orders over.
+// A VM has one order (registry.Backup) for each backup. The daemon of the epoch's owner keeps the list. With several backups, a
+// backup outlives epochs and even its primary: a claim names the backups that remain, and the daemon of the claim's winner takes
+// over their orders.
 
-// regrouping reports a primary that is dropping one of its backups, or waits for one to reconnect.
+// regrouping reports whether a primary is dropping one of its backups, or is waiting for one to reconnect.
 func regrouping(primary control.Status) bool {
 	return slices.ContainsFunc(primary.Backups, func(f control.Follower) bool { return f.State == control.Claiming || f.State == control.Rejoining })
 }
@@ -50,9 +50,9 @@ func reviewOrders(st registry.State, cl registry.Claim, p *process, copies map[s
 		if b.Owner != cl.Owner {
 			continue
 		}
-		state, while := p.status.State, now.Sub(p.since)
+		state, elapsed := p.status.State, now.Sub(p.since)
 		if b.Additional || len(st.More) > 0 {
-			state, while = reviewOneOfSeveral(&b, cl, p.status), reachTime+1
+			state, elapsed = reviewOneOfSeveral(&b, cl, p.status), reachTime+1
 		}
 		if l := p.status.Laggard; l != nil && l.Owner == b.Token && !b.Lagged {
 			blameLaggard(&st, &b, fmt.Sprintf("%.200s", l.Why), now)
@@ -60,7 +60,7 @@ func reviewOrders(st registry.State, cl registry.Claim, p *process, copies map[s
 		}
 		one := st
 		one.SetOrders([]registry.Backup{b})
-		one, said := judgeBackup(one, cl, state, while, copies[b.Host], now)
+		one, said := judgeBackup(one, cl, state, elapsed, copies[b.Host], now)
 		st.Failures, st.FailedAt, st.FailedOn = one.Failures, one.FailedAt, one.FailedOn
 		all, text = append(all, *one.Backup), client.Joined(text, said)
 	}
@@ -77,8 +77,8 @@ func reviewOrders(st registry.State, cl registry.Claim, p *process, copies map[s
 // stateDropped stands for a primary that had begun to make a backup, and no longer lists it.
 const stateDropped = "Dropped"
 
-// reviewOneOfSeveral returns the state that the primary would have if b were its only backup, and notes
-// that b has reached it.
+// reviewOneOfSeveral returns the state that the primary would have if b were its only backup. It also notes when b has connected
+// to the primary.
 func reviewOneOfSeveral(b *registry.Backup, cl registry.Claim, primary control.Status) string {
 	switch state := observe.FollowerState(primary, b.Token); {
 	case primary.Role != observe.RolePrimary || primary.Epoch != cl.Epoch || regrouping(primary):
@@ -207,8 +207,8 @@ func cutToken(s *registry.Snapshot, vm, text string) (host, rest string, ok bool
 // laggardMemory is how long a backup that held its primary back counts against the next one.
 const laggardMemory = 30 * time.Minute
 
-// blameLaggard counts a backup that its primary has dropped for holding it back. Each new backup on a sick host
-// costs the clients some seconds, so the wait before the next one grows faster than after other failures.
+// blameLaggard counts a failure for a backup that its primary has dropped because it lagged. Each new backup on a slow host costs
+// the clients some seconds, so the wait before the next backup grows faster than after other failures.
 func blameLaggard(st *registry.State, b *registry.Backup, why string, now time.Time) {
 	if now.Sub(time.Unix(st.FailedAt, 0)) > laggardMemory {
 		st.Laggards = 0

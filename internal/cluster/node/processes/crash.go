@@ -7,7 +7,7 @@ import (
 	"tandem/internal/host/control"
 )
 
-// CrashOf is what a copy reports about crashes; nothing, if it is of an older release.
+// CrashOf returns what a copy reports about crashes. A copy of an older release reports nothing.
 func CrashOf(s control.Status) control.Crash {
 	if s.Crash == nil {
 		return control.Crash{}
@@ -15,7 +15,7 @@ func CrashOf(s control.Status) control.Crash {
 	return *s.Crash
 }
 
-// passCrashPolicy gives a running copy the policy in its VM's record, if it has another one.
+// passCrashPolicy gives a running copy the crash policy from its VM's record, if the copy has a different one.
 func (tb *Table) passCrashPolicy(p *process, status control.Status) {
 	if status.Crash == nil {
 		return

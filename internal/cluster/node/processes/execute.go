@@ -387,7 +387,7 @@ func (ex *Executor) deleteVM(ctx context.Context, c *etcd.Client, s *registry.Sn
 
 // FollowOrders starts the backups that other hosts have ordered here, and ends the copies that are no longer needed.
 func (ex *Executor) FollowOrders(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
-	ex.table.freeKept(s, ex.Alive().Free)
+	ex.table.freeKeptMemory(s, ex.Alive().Free)
 	for vm, p := range ex.table.procs {
 		ex.endStale(s, p)
 		if _, wanted := s.VM(vm); !wanted && !p.alive && time.Since(p.ended) > lastWords {

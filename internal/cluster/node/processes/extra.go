@@ -59,7 +59,7 @@ func (tb *Table) RunReplay(ctx context.Context, cmd *exec.Cmd, t Replay) (err er
 	}
 	cmd.Args = []string{tb.local.Executable, "replica", "rewinder", "--task", t.Task, "--confine", cmp.Or(tb.local.Confine, "auto")}
 	name := fmt.Sprintf("replay-%08x", rand.Uint32())
-	if err := tb.startExtra(cmd, tb.local.PrivateAccount(), name, memory+checkpointMemory, engine); err != nil { // that also has room for the largest file
+	if err := tb.startExtra(cmd, tb.local.PrivateAccount(), name, memory+checkpointMemory, engine); err != nil { // the extra memory also covers the largest file
 		return err
 	}
 	defer tb.limits.remove(name)

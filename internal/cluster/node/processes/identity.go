@@ -17,7 +17,7 @@ import (
 	"tandem/internal/services/netswitch"
 )
 
-// equip gives a replica that is about to start its files and its key, and returns the user that it runs as.
+// equip gives a replica that is about to start its files and its key, and returns the user that the replica runs as.
 func (tb *Table) equip(p *process, spec client.Spec) (*local.Account, error) {
 	lh := tb.local
 	user := tb.accountFor(p.VM, spec)
@@ -74,7 +74,8 @@ func operatorsFiles(s client.Spec) map[string]uint32 {
 	for _, card := range specs.CardsOf(client.VM{Spec: s}) {
 		if at, ok := card.Switch(); ok {
 			certificates, network, address := netswitch.Opens(at)
-			if dirs = append(dirs, certificates); network == "unix" {
+			dirs = append(dirs, certificates)
+			if network == "unix" {
 				files[address] = unix.W_OK
 			}
 		}

@@ -53,7 +53,7 @@ func startHolder(memory *os.File) (memoryHolder, error) {
 	if _, err := unix.FcntlInt(memory.Fd(), unix.F_GET_SEALS, 0); err != nil {
 		return memoryHolder{}, fmt.Errorf("the copy's descriptor is not one of memory: %w", err)
 	}
-	if name, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", memory.Fd())); !strings.HasPrefix(name, "/memfd:") { // open must not lend a copy the daemon's rights
+	if name, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", memory.Fd())); !strings.HasPrefix(name, "/memfd:") { // otherwise open would reopen a file of the copy's choice with the daemon's rights
 		return memoryHolder{}, errors.New("the copy's descriptor is that of a file")
 	}
 	cmd := exec.Command("sleep", fmt.Sprint(keepTime.Seconds()))
@@ -61,35 +61,35 @@ func startHolder(memory *os.File) (memoryHolder, error) {
 	if err := cmd.Start(); err != nil {
 		return memoryHolder{}, err
 	}
-	k := memoryHolder{PID: cmd.Process.Pid}
-	k.Start, _ = (system.Linux{}).StartTime(k.PID)
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", k.PID), []byte("1000"), 0) // a host that runs out of memory ends it first
+	h := memoryHolder{PID: cmd.Process.Pid}
+	h.Start, _ = (system.Linux{}).StartTime(h.PID)
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", h.PID), []byte("1000"), 0) // a host that runs out of memory ends it first
 	go func() { _ = cmd.Wait() }()
-	return k, nil
+	return h, nil
 }
 
-func (k memoryHolder) exists() bool {
-	start, is := (system.Linux{}).StartTime(k.PID)
-	return is && start == k.Start
+func (h memoryHolder) exists() bool {
+	start, ok := (system.Linux{}).StartTime(h.PID)
+	return ok && start == h.Start
 }
 
 // open returns the memory, or nil if it is gone.
-func (k memoryHolder) open() *os.File {
-	if !k.exists() {
+func (h memoryHolder) open() *os.File {
+	if !h.exists() {
 		return nil
 	}
-	memory, _ := os.OpenFile(fmt.Sprintf("/proc/%d/fd/0", k.PID), os.O_RDWR, 0)
+	memory, _ := os.OpenFile(fmt.Sprintf("/proc/%d/fd/0", h.PID), os.O_RDWR, 0)
 	return memory
 }
 
-func (k memoryHolder) end() {
-	if k.exists() {
-		_ = syscall.Kill(k.PID, syscall.SIGKILL)
+func (h memoryHolder) end() {
+	if h.exists() {
+		_ = syscall.Kill(h.PID, syscall.SIGKILL)
 	}
 }
 
-// freeKept frees the memory that no backup will use, or that this host has promised to other copies.
-func (tb *Table) freeKept(s *registry.Snapshot, free int64) {
+// freeKeptMemory frees the memory that no backup will use, or that this host has promised to other copies.
+func (tb *Table) freeKeptMemory(s *registry.Snapshot, free int64) {
 	for vm, p := range tb.procs {
 		if !p.Holder.exists() {
 			continue
@@ -102,7 +102,7 @@ func (tb *Table) freeKept(s *registry.Snapshot, free int64) {
 	}
 }
 
-// succeed ends what is left of the last copy of a VM on this host. It returns that copy's memory if the next one can use it.
+// succeed ends what is left of the previous copy of a VM on this host. It returns that copy's memory if the next copy can use it.
 func (tb *Table) succeed(next *process) (memory *os.File) {
 	last := tb.procs[next.VM]
 	if last == nil {

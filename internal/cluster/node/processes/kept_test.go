@@ -110,7 +110,7 @@ func TestFreeKept(t *testing.T) {
 		"it was deleted":     {client.VM{Name: "web"}, size, false},
 	} {
 		tb, patience := tableWithKept(t), time.Minute
-		tb.freeKept(&registry.Snapshot{VMs: []client.VM{c.vm}, States: map[string]registry.State{"db": {Memory: size}}}, c.free)
+		tb.freeKeptMemory(&registry.Snapshot{VMs: []client.VM{c.vm}, States: map[string]registry.State{"db": {Memory: size}}}, c.free)
 		if c.stays {
 			patience = 100 * time.Millisecond
 		}

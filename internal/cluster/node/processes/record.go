@@ -24,6 +24,7 @@ import (
 // A recording takes the same way from host to host as the console, and needs the same rights. The passive
 // follower that makes it runs on the primary's host, so the VM's certificate stays there.
 
+// RingOf returns the parameter ring of a request for a recording, or 0 if there is none.
 func RingOf(query url.Values) (time.Duration, error) {
 	ring, err := time.ParseDuration(cmp.Or(query.Get("ring"), "0"))
 	if err != nil || client.CheckRing(ring) != nil {
@@ -90,15 +91,15 @@ func (tb *Table) startRecorder(cmd *exec.Cmd, user *local.Account, owner string,
 	if err != nil {
 		return nil, err
 	}
-	said := &firstBytes{}
-	cmd.Stdin, cmd.Stderr = theirs, said
+	stderr := &firstBytes{}
+	cmd.Stdin, cmd.Stderr = theirs, stderr
 	if err := tb.startExtra(cmd, user, owner, memory, ""); err != nil {
 		conn.Close()
 		return nil, err
 	}
 	go func() {
 		if err := cmd.Wait(); err != nil {
-			tb.local.Log.Info("a recorder has ended", "owner", owner, "err", err, "output", string(*said))
+			tb.local.Log.Info("a recorder has ended", "owner", owner, "err", err, "output", string(*stderr))
 		}
 		tb.limits.remove(owner)
 	}()

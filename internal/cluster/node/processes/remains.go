@@ -25,8 +25,8 @@ import (
 	"tandem/internal/host/tap"
 )
 
-// The daemon holds duplicates of a copy's descriptors (control.Remains). So a killed primary's taps go on collecting
-// frames, which the daemon passes on to the backups, and a copy's memory is there for the next backup (kept.go).
+// The daemon holds duplicates of a copy's file descriptors (control.Remains). So the taps of a killed primary keep collecting
+// frames, which the daemon passes on to the backups, and a copy's memory stays available for the next backup (kept.go).
 
 // passOnTime is how long a dead primary's taps are read. By then the LAN has learned the new port, or clients have repeated their frames.
 const passOnTime = 250 * time.Millisecond
@@ -36,7 +36,7 @@ type remains struct {
 	role   string // in which the process was asked
 	memory *os.File
 	conn   net.Conn
-	closed chan struct{} // once the taps are
+	closed chan struct{} // is closed once the taps are closed
 }
 
 // holdRemains asks a process that has a machine for its descriptors, once in each role.
@@ -93,7 +93,8 @@ func (tb *Table) passOn(vm string, taps []control.RemainingTap) {
 	}
 }
 
-// backupHosts goes by the last view, because the guest's clients are waiting.
+// backupHosts lists the hosts of a VM's backups. It uses the last status instead of asking etcd, because the guest's clients are
+// waiting.
 func (tb *Table) backupHosts(vm string) (hosts []client.Node) {
 	view := cmp.Or(tb.health.View.Load(), &judge.View{})
 	for _, i := range view.VMs {
@@ -123,14 +124,14 @@ func readFrames(ctx context.Context, t control.RemainingTap, queues []chan []byt
 
 func (tb *Table) sendFrames(ctx context.Context, to client.Node, vm string, queue <-chan []byte) {
 	ps := peers.NewPeers(tb.local, tb.records)
-	by := ps.PeerClient(to, passOnTime)
-	defer by.CloseIdleConnections()
+	httpClient := ps.PeerClient(to, passOnTime)
+	defer httpClient.CloseIdleConnections()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case batch := <-queue:
-			_ = ps.AskBy(ctx, by, to, "POST", "vms/"+url.PathEscape(vm)+"/frames", batch, nil) // a frame may be lost
+			_ = ps.AskBy(ctx, httpClient, to, "POST", "vms/"+url.PathEscape(vm)+"/frames", batch, nil) // a frame may be lost
 		}
 	}
 }

@@ -17,11 +17,11 @@ import (
 	"tandem/internal/host/control"
 )
 
-// saveSecrets writes a copy's current certificates to its folder. The copy reads them when it starts, and
-// so does each recorder of it. They belong to owner, or to the daemon if owner is nil.
+// saveSecrets writes a copy's current certificates to its directory. The copy reads them when it starts, and so does each of its
+// recorders. The files belong to owner, or to the daemon if owner is nil.
 //
-// The folder of a running copy belongs to the copy's user, so the daemon writes only files that it has
-// just created, and follows no link out of the folder.
+// The directory of a running copy belongs to the copy's user, so the daemon writes only files that it has just created, and
+// follows no link out of the directory.
 func (p *process) saveSecrets(s registry.Secrets, owner *local.Account) error {
 	dir, err := os.OpenRoot(p.dir)
 	if err != nil {
@@ -45,7 +45,7 @@ func (p *process) saveSecrets(s registry.Secrets, owner *local.Account) error {
 	return errors.Join(save("tls/ca.pem", s.CA), save(pair+".pem", s.Cert), save(pair+".key", s.Key))
 }
 
-// RenewCertificates gives the copies on this host certificates that are newer than the hosts' own.
+// RenewCertificates gives the copies on this host new certificates after a rotation of the cluster's CA.
 func (tb *Table) RenewCertificates(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 	tb.mu.Lock()
 	var list []*process
@@ -61,12 +61,13 @@ func (tb *Table) RenewCertificates(ctx context.Context, c *etcd.Client, s *regis
 		if err == nil && secrets.Round < s.Trust.Round {
 			unready := func(b registry.Backup) bool { return b.Over == "" && !b.Ready }
 			switch {
-			case s.Claims[p.VM].Owner != p.Token: // its primary's host makes them
+			case s.Claims[p.VM].Owner != p.Token: // the primary's host makes the new certificates
 				continue
-			case slices.ContainsFunc(s.States[p.VM].Orders(), unready): // a backup is on its way, by those that there are
+			case slices.ContainsFunc(s.States[p.VM].Orders(), unready): // a backup is being started with the current certificates
 				continue
 			}
-			// A program of before can't take others: then the VM keeps those that it has.
+			// A copy of an older release can't change its certificates. Try with the current ones first, so that the VM keeps
+			// them in that case.
 			if err = identify(p, secrets); err == nil {
 				secrets, err = tb.records.Secrets(ctx, c, p.VM, true)
 			}

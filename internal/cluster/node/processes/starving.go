@@ -15,7 +15,8 @@ func (tb *Table) WatchCPUs(ctx context.Context) {
 	if testhook.SharedCPUs {
 		return
 	}
-	for idle := false; ; {
+	idle := false
+	for {
 		select {
 		case <-ctx.Done():
 			return

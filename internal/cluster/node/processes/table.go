@@ -44,7 +44,7 @@ type Table struct {
 	limits    limits
 	starting  sync.Mutex // see Exclusively
 
-	mu    sync.Mutex // their controller alone changes procs, so it reads without the lock
+	mu    sync.Mutex // only the controller of the replicas changes procs, so it reads them without the lock
 	procs map[string]*process
 	// mismatches counts, by VM, copies here that were found to differ from the log.
 	mismatches map[string]int
@@ -144,8 +144,8 @@ func (tb *Table) LivePrimaries() (list []*process) {
 	return list
 }
 
-// EndUnclaimed ends the primaries that do not hold their VM's claim. Members that were declared dead may
-// have formed a quorum of their own, and its claims do not count, however high their epochs are.
+// EndUnclaimed ends the primaries that do not hold their VM's claim. Members of etcd that were declared dead may have formed a
+// quorum of their own. The claims of that quorum do not count, however high their epochs are.
 func (tb *Table) EndUnclaimed(s *registry.Snapshot, primaries []*process) {
 	for _, p := range primaries {
 		if s.Claims[p.VM].Owner != p.Token {
@@ -154,7 +154,7 @@ func (tb *Table) EndUnclaimed(s *registry.Snapshot, primaries []*process) {
 	}
 }
 
-// PrimaryHere is the primary that runs on this host.
+// PrimaryHere returns a VM's primary if it runs on this host.
 func (tb *Table) PrimaryHere(vm string) (Replica, error) {
 	p, _ := tb.ReplicaOf(vm)
 	if p.Status.Role != observe.RolePrimary {
@@ -163,6 +163,7 @@ func (tb *Table) PrimaryHere(vm string) (Replica, error) {
 	return p, nil
 }
 
+// ConsoleHere opens the console of a primary on this host.
 func (tb *Table) ConsoleHere(_ context.Context, name string, query url.Values) (net.Conn, error) {
 	p, err := tb.PrimaryHere(name)
 	if err != nil {
@@ -181,8 +182,7 @@ func (tb *Table) ScreenHere(ctx context.Context, name string, _ url.Values) (net
 	if err != nil {
 		return nil, err
 	}
-	has := p.Status.Screen // a replica of an older version would not understand the request
-	if !has {
+	if !p.Status.Screen { // a replica of an older version would not understand the request
 		return nil, api.Fail(http.StatusConflict, control.ErrNoScreen)
 	}
 	return control.DialScreen(ctx, p.file("control.sock"))
@@ -206,4 +206,5 @@ func (p Replica) DialArchive(ctx context.Context) (net.Conn, error) {
 	return control.DialArchive(ctx, p.file("control.sock"))
 }
 
+// HasReplica reports whether this host has a live copy of a VM.
 func (tb *Table) HasReplica(vm string) bool { _, has := tb.ReplicaOf(vm); return has }

@@ -12,19 +12,22 @@ import (
 	"tandem/internal/host/control"
 )
 
-// An alarm was false if the copy that has won a claim had waited for its timeout, and the other host reports at once that
-// its copy was still running. The primary's daemon counts those alarms, and gives the primary the timers that follow.
+// A failover was a false alarm if the copy that has won the claim had waited for its timeout, and the other host reports at once
+// that its copy was still running. The primary's daemon counts false alarms, and lengthens the VM's timeout after several.
 
 const (
 	// survivalTime is how soon that report must come. A host that takes longer was really out of reach.
 	survivalTime = 4 * time.Second
-	// calmTime without unrest ends the count.
-	calmTime = 10 * time.Minute
+	// alarmResetTime is how long the hosts must cause no false alarm and no long delay, before the count is reset.
+	alarmResetTime = 10 * time.Minute
 )
 
 // noteSurvival notes that a copy has lost a claim without having died.
 func (p *process) noteSurvival(s *registry.Snapshot) {
-	if cl := s.Claims[p.VM]; isOutdated(p, cl) && !p.wanted(s) && p.survived < p.Epoch && (p.alive || p.result.End == control.EndHalted) {
+	cl := s.Claims[p.VM]
+	hasLost := isOutdated(p, cl) && !p.wanted(s)
+	outlivedClaim := p.alive || p.result.End == control.EndHalted
+	if hasLost && outlivedClaim && p.survived < p.Epoch {
 		p.survived = cl.Epoch
 	}
 }
@@ -32,12 +35,12 @@ func (p *process) noteSurvival(s *registry.Snapshot) {
 // countAlarms returns a VM's State with its false alarms up to date, and what has happened. p is its primary.
 func countAlarms(s *registry.Snapshot, v client.VM, st registry.State, p *process, now time.Time) (_ registry.State, text string) {
 	a, timeout, epoch := &st.Alarms, vmspec.TimersOf(v.Spec).Timeout, s.Claims[v.Name].Epoch
-	switch calm := now.Sub(time.Unix(a.Unrest, 0)).Abs(); {
-	case a.AreMany(timeout) && p.status.Timers.Lateness >= timeout && calm > time.Minute:
+	switch quiet := now.Sub(time.Unix(a.Unrest, 0)).Abs(); {
+	case a.AreMany(timeout) && p.status.Timers.Lateness >= timeout && quiet > time.Minute:
 		a.Unrest = now.Unix()
-	case a.AreMany(timeout) && calm > calmTime:
+	case a.AreMany(timeout) && quiet > alarmResetTime:
 		*a, text = registry.Alarms{}, "the hosts have been calm, so the VM has its own timeout again"
-	case calm > calmTime || a.Timeout != timeout:
+	case quiet > alarmResetTime || a.Timeout != timeout:
 		*a = registry.Alarms{}
 	}
 	for host, c := range s.Copies[v.Name] {
@@ -46,7 +49,8 @@ func countAlarms(s *registry.Snapshot, v client.VM, st registry.State, p *proces
 		}
 		*a = registry.Alarms{Count: a.Count + 1, Timeout: timeout, Epoch: epoch, Host: host, Unrest: now.Unix()}
 		text = "that was a false alarm: the copy on " + host + " was only slow"
-		if !a.AreMany(timeout) || observe.TimersOf(v.Spec, *a).Timeout > p.status.Timers.Timeout && observe.WhyFixedTimers(s, v.Name) == "" {
+		timeoutGrows := observe.TimersOf(v.Spec, *a).Timeout > p.status.Timers.Timeout && observe.WhyFixedTimers(s, v.Name) == ""
+		if !a.AreMany(timeout) || timeoutGrows {
 			st.Failures = 0 // the next backup need not wait
 		}
 	}
@@ -65,7 +69,8 @@ func (tb *Table) passTimers(p *process, status control.Status) {
 	if p.urgent == nil || *p.urgent != t.Urgent {
 		p.urgent, err = &t.Urgent, tb.local.System.Prioritize(p.PID, t.Urgent)
 	}
-	if status.Role == observe.RolePrimary && (status.Timers.Timeout != t.Timeout || status.Timers.MaxLag != t.MaxLag) && observe.WhyFixedTimers(s, p.VM) == "" {
+	differs := status.Timers.Timeout != t.Timeout || status.Timers.MaxLag != t.MaxLag
+	if status.Role == observe.RolePrimary && differs && observe.WhyFixedTimers(s, p.VM) == "" {
 		err = p.client.Do(control.SetTimers{Timeout: t.Timeout, MaxLag: t.MaxLag})
 	}
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"tandem/internal/cluster/specs"
 )
 
-// DiskUse says how a guest uses one of its disks. The primary's host looks, because it has every disk.
+// DiskUse says how a guest uses one of its disks. The primary's host answers, because it has every disk.
 func (rl *Relay) DiskUse(ctx context.Context, name string, query url.Values) (client.DiskUse, error) {
 	v, slot, err := rl.diskAsked(ctx, name, query)
 	if err != nil || !v.Power {
@@ -33,7 +33,7 @@ func (rl *Relay) DiskUse(ctx context.Context, name string, query url.Values) (cl
 	return use, err
 }
 
-// DiskUseHere does that for a VM whose primary is on this host.
+// DiskUseHere is DiskUse for a VM whose primary is on this host.
 func (rl *Relay) DiskUseHere(ctx context.Context, name string, query url.Values) (client.DiskUse, error) {
 	v, slot, err := rl.diskAsked(ctx, name, query)
 	if err == nil {

@@ -74,7 +74,7 @@ func (rl *Relay) OrderHere(vm string, o control.Order) error {
 	return rl.askPrimary(vm, command, arguments)
 }
 
-// StatusHere asks the primary that has a token, which runs on this host.
+// StatusHere returns the status of a VM's primary on this host, if that primary has the given token.
 func (rl *Relay) StatusHere(vm, token string) (control.Status, error) {
 	p, err := rl.table.PrimaryHere(vm)
 	if err != nil || p.Token != token {
@@ -88,7 +88,8 @@ func (rl *Relay) askPrimary(vm string, command control.Command, arguments url.Va
 	if err != nil {
 		return err
 	}
-	switch err = whenIdle(func() error { return p.Client.Command(command, arguments) }); {
+	err = whenIdle(func() error { return p.Client.Command(command, arguments) })
+	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, control.ErrRefused) && !errors.Is(err, control.ErrUndecided):

@@ -79,7 +79,8 @@ func (rl *Relay) Find(ctx context.Context, vm string) (p Place, s *registry.Snap
 		}
 		in = observe.InstanceOf(s, v)
 		failsOver := in.Primary.State == cluster.Dead && in.Count(cluster.Protected) > 0
-		if in.Primary.State != cluster.Starting && !failsOver || time.Now().After(end) || ctx.Err() != nil {
+		isComing := in.Primary.State == cluster.Starting || failsOver
+		if !isComing || time.Now().After(end) || ctx.Err() != nil {
 			break
 		}
 		rl.records.AwaitChange(ctx, s)
@@ -96,7 +97,7 @@ func (rl *Relay) Find(ctx context.Context, vm string) (p Place, s *registry.Snap
 	return p, s, c, nil
 }
 
-// AskCommand does an operator's command at the primary, wherever that is.
+// AskCommand carries out an operator's command at the primary, wherever that runs, and records an event.
 func (rl *Relay) AskCommand(ctx context.Context, vm string, command Command) error {
 	p, s, c, err := rl.Find(ctx, vm)
 	if command != TestFailover && rl.reporter.AloneWith(vm, err) {
@@ -120,7 +121,7 @@ func (rl *Relay) AskCommand(ctx context.Context, vm string, command Command) err
 	return err
 }
 
-// Command does a command of the daemon's own at a VM's primary. It needs no etcd if the primary is on this host.
+// Command carries out a command of the daemon itself at a VM's primary. It needs no etcd if the primary is on this host.
 func (rl *Relay) Command(ctx context.Context, vm string, command Command) error {
 	if _, err := rl.table.PrimaryHere(vm); err == nil {
 		return rl.CommandHere(vm, command)
@@ -139,6 +140,7 @@ func (rl *Relay) commandAt(ctx context.Context, p Place, vm string, command Comm
 	return rl.peers.AskPeer(ctx, p.Peer, time.Minute, "POST", "vms/"+url.PathEscape(vm)+"/"+string(command), nil, nil)
 }
 
+// CommandHere carries out a command at a primary on this host.
 func (rl *Relay) CommandHere(vm string, command Command) error {
 	do := commands[command]
 	if do == nil {
@@ -191,10 +193,10 @@ func (rl *Relay) openStream(ctx context.Context, vm, stream string, query url.Va
 
 // isTransient reports whether another try at opening a stream may succeed. A refusal of the request itself is final.
 func isTransient(err error) bool {
-	if f, is := errors.AsType[client.Failure](err); is {
+	if f, ok := errors.AsType[client.Failure](err); ok {
 		return f.Code == http.StatusServiceUnavailable
 	}
-	if e, is := errors.AsType[client.UpgradeError](err); is {
+	if e, ok := errors.AsType[client.UpgradeError](err); ok {
 		return e.Status == http.StatusServiceUnavailable
 	}
 	return err != nil

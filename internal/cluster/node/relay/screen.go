@@ -27,7 +27,7 @@ func (rl *Relay) Recording(ctx context.Context, vm string, query url.Values) (ne
 		return nil, err
 	}
 	conn, err := rl.openStream(ctx, vm, "recording", query, rl.table.RecordingHere)
-	if refusal, is := errors.AsType[client.UpgradeError](err); is && refusal.Status == http.StatusNotFound { // that daemon lacks the route
+	if refusal, ok := errors.AsType[client.UpgradeError](err); ok && refusal.Status == http.StatusNotFound { // that daemon lacks the route
 		return nil, api.Failf(http.StatusConflict, "the primary's host runs a release of tandem that cannot record: upgrade that host, or move the VM")
 	}
 	if err != nil {

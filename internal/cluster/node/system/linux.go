@@ -121,7 +121,7 @@ func (Linux) StartTime(pid int) (uint64, bool) {
 	if err != nil {
 		return 0, false
 	}
-	// The name, in parentheses, may hold anything: what follows it is counted.
+	// The process's name is in parentheses and may contain anything, so the fields are counted from its end.
 	f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	if len(f) < 20 || f[0] == "Z" || f[0] == "X" {
 		return 0, false
@@ -130,7 +130,8 @@ func (Linux) StartTime(pid int) (uint64, bool) {
 	return t, err == nil
 }
 
-// FindReplica takes the oldest such process, because a replica's heir has the same arguments. Other users can copy those too.
+// FindReplica takes the oldest matching process, because a replica's heir (package host/heir) has the same arguments. It also
+// checks the user, because other users can copy the arguments.
 func (l Linux) FindReplica(token, dir string) (found int) {
 	var st syscall.Stat_t
 	if syscall.Lstat(dir, &st) != nil {
@@ -184,7 +185,7 @@ func (Linux) WatchFiles(ctx context.Context, wg *sync.WaitGroup, written func())
 	}
 }
 
-// Locks returns the kernel's list twice over, because a reading skips a line if another lock ends meanwhile.
+// Locks returns two readings of the kernel's list, because one reading skips a line if another lock is released meanwhile.
 func (Linux) Locks() string {
 	first, _ := os.ReadFile("/proc/locks")
 	second, _ := os.ReadFile("/proc/locks")

@@ -108,7 +108,7 @@ type Processes interface {
 	WatchFiles(ctx context.Context, wg *sync.WaitGroup, written func()) (add func(path string) error)
 }
 
-// LAN puts the questions of package probe to guests and their neighbours.
+// LAN sends the tests of package probe to guests and their neighbours.
 type LAN interface {
 	// Open returns the function that answers the test frames of other machines, and passes ARP packets to overhear.
 	Open(host string, overhear func(probe.ARP)) (serve func(context.Context), err error)
