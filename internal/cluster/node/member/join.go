@@ -363,5 +363,5 @@ func (mb *Member) ConfirmRollback(ctx context.Context) (struct{}, error) {
 	if err != nil {
 		return struct{}{}, err
 	}
-	return struct{}{}, mb.beginHistory(ctx, c, byOperator)
+	return struct{}{}, mb.beginHistory(ctx, c, mb.planFork(byOperator))
 }

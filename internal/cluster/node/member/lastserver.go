@@ -225,7 +225,7 @@ func (mb *Member) forkDespiteQuorum(ctx context.Context, accepted bool) error {
 	if err != nil {
 		return err
 	}
-	return mb.beginHistory(ctx, c, byOperator)
+	return mb.beginHistory(ctx, c, mb.planFork(byOperator))
 }
 
 // BranchOff begins a new history if this server is the only voter. It is called when an operator continues from records that were
@@ -239,7 +239,7 @@ func (mb *Member) BranchOff(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return mb.beginHistory(ctx, c, byOperator)
+	return mb.beginHistory(ctx, c, mb.planFork(byOperator))
 }
 
 // newOrder prepares this host for becoming the only voter.
@@ -364,15 +364,47 @@ func (mb *Member) distrustedCopies(s *registry.Snapshot) (list []client.StaleCop
 	return list
 }
 
+// forkPlan is what is fixed about a new history before it begins.
+type forkPlan struct {
+	Above   uint64    `json:"above"` // the new generation is higher than this one
+	Decided time.Time `json:"decided,omitzero"`
+	// Claims are those from before this server became the only voter, by VM. They are nil if it has had a quorum all along.
+	Claims map[string]registry.Claim `json:"claims,omitempty"`
+}
+
+func (mb *Member) planFork(why forkCause) forkPlan {
+	latest := mb.latestHistory()
+	plan := forkPlan{Above: latest.Generation, Decided: latest.Decided}
+	if why == byOperator {
+		plan.Decided = decidedAfter(plan.Decided)
+	}
+	return plan
+}
+
+// claimsAtFork returns the current claims without those that copies on this host have won since the plan was made.
+//
+// A copy that waits gets its claim as soon as the member is the only voter, which may be before the fork is recorded. A lost
+// server may have won the same epoch in the old history. A registry.Fork with the new claim would say that it has not, and
+// that server's disks would be overwritten.
+func (mb *Member) claimsAtFork(plan forkPlan, current map[string]registry.Claim) map[string]registry.Claim {
+	claims := maps.Clone(current)
+	for vm, before := range plan.Claims {
+		now := current[vm]
+		if now.Epoch <= before.Epoch || now.Node != mb.records.Self() {
+			continue
+		}
+		claims[vm] = before
+		if now.Owner != before.Owner {
+			mb.survivor.attempts.Store(vm, registry.Claim{Epoch: now.Epoch, Owner: now.Owner})
+		}
+	}
+	return claims
+}
+
 // beginHistory begins a new history from records that may lack the latest claims. It records a registry.Fork for each VM with
 // replicated disks.
-func (mb *Member) beginHistory(ctx context.Context, c *etcd.Client, why forkCause) error {
-	latest := mb.latestHistory()
-	decided := latest.Decided
-	if why == byOperator {
-		decided = decidedAfter(decided)
-	}
-	if err := c.BeginGeneration(ctx, latest.Generation, decided); err != nil {
+func (mb *Member) beginHistory(ctx context.Context, c *etcd.Client, plan forkPlan) error {
+	if err := c.BeginGeneration(ctx, plan.Above, plan.Decided); err != nil {
 		return err
 	}
 	return local.RetryWhile(ctx, func(err error) bool { return records.Silent(err) || errors.Is(err, etcd.ErrChanged) }, func() error {
@@ -380,6 +412,7 @@ func (mb *Member) beginHistory(ctx context.Context, c *etcd.Client, why forkCaus
 		if err != nil {
 			return err
 		}
+		s.Claims = mb.claimsAtFork(plan, s.Claims)
 		for _, v := range s.VMs {
 			if len(specs.ReplicatedDisks(v.Spec)) > 0 {
 				err = errors.Join(err, c.AddFork(ctx, s, v, registry.Fork{Claims: mb.SurvivingClaims(v.Name, s.Claims[v.Name])}))
@@ -438,6 +471,8 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 	mb.rollCalls.forkMu.Lock()
 	defer mb.rollCalls.forkMu.Unlock()
 	mb.rollCalls.takePending()
+	plan := mb.planFork(order.cause)
+	plan.Claims = cmp.Or(mb.records.Remembered(), mb.records.Last()).Claims // newOrder has just saved the dump
 	mb.noteTrusted()
 	cfg := set.ServerConfig(mb.local.State)
 	cfg.Alone, cfg.Metered, cfg.Started = !order.fromDump, mb.isMetered(), mb.survivor.started
@@ -453,7 +488,7 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 	if server, err = mb.local.System.Etcd().Serve(ctx, cfg); err != nil {
 		return nil, err
 	}
-	if err := mb.recordAlone(ctx, set, order); err != nil {
+	if err := mb.recordAlone(ctx, set, order, plan); err != nil {
 		server.Close()
 		return nil, fmt.Errorf("continue alone: %w", err)
 	}
@@ -462,7 +497,7 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 
 // recordAlone begins a new history, and records that the servers which are off are dead. It first forgets the addresses of the
 // other members, because those members may still form a quorum in the old history.
-func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, order *aloneOrder) error {
+func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, order *aloneOrder, plan forkPlan) error {
 	set.Learn([]string{set.ClientURL()})
 	if err := errors.Join(set.Save(mb.local.State), mb.setRemoved(false), mb.noteSeats()); err != nil {
 		return err
@@ -483,7 +518,7 @@ func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, order *a
 			return err
 		}
 	}
-	if err := local.RetryWhile(ctx, records.Silent, func() error { return mb.beginHistory(ctx, c, order.cause) }); err != nil {
+	if err := local.RetryWhile(ctx, records.Silent, func() error { return mb.beginHistory(ctx, c, plan) }); err != nil {
 		return err
 	}
 	if err := errors.Join(os.RemoveAll(mb.path(fillingFile)), atomicfile.SyncDir(mb.local.State)); err != nil {
