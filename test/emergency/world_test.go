@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -39,6 +40,8 @@ type world struct {
 	*machines.Cluster
 	t    *testing.T
 	over atomic.Bool
+
+	mayExit atomic.Bool // a daemon is expected to end by itself
 
 	// Each write has a number, which the disk holds afterwards. Writes to stale disks make this a tree.
 	before []uint64 // by number: the write before it
@@ -117,6 +120,9 @@ func (w *world) Logf(format string, args ...any) {
 }
 
 func (w *world) Failf(format string, args ...any) {
+	if w.mayExit.Load() && strings.Contains(format, "has ended by itself") {
+		return
+	}
 	if !w.over.Swap(true) {
 		w.t.Errorf("BROKEN: "+format, args...)
 	}

@@ -60,6 +60,8 @@ var ofRecovery = []mutant{
 		"order.fromDump = !slices", "order.fromDump = false && !slices", "./test/emergency", "TestOneCommand/it_has_no_vote", ""},
 	{"recovery: a claim that is won before the fork is recorded vouches for the lost server", "internal/cluster/node/member/lastserver.go",
 		"claims[vm] = before", "claims[vm] = now", "./internal/cluster/node/member", "TestClaimBeforeForkIsRecorded", ""},
+	{"recovery: a fork is lost with the daemon that has begun it", "internal/cluster/node/member/member.go",
+		"mb.finishPendingFork(ctx, set, server)", "", "./test/emergency", "TestInterruptedContinue", ""},
 	{"recovery: the last server stays in maintenance", "internal/cluster/node/rescue/rescue.go",
 		"needed && isInMaintenance(h)", "needed && false", "./test/emergency", "TestOneCommand/it_is_in_maintenance", ""},
 	{"recovery: a copy from another history is judged by its epoch", "internal/cluster/registry/fork.go",

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -38,6 +39,7 @@ import (
 //  2. Before it becomes the only voter, the server distrusts each copy of a disk that no replica is using, unless the
 //     other server cannot have run that VM (distrustIdleDisks).
 //  3. Before its daemon connects to the new etcd, it records a registry.Fork for each VM with replicated disks (beginHistory).
+//     If the daemon ends before that, the next daemon does it (pendingFork).
 //
 // Part 1 prevents a split brain. Parts 2 and 3 prevent a silent loss of data, although this server's records may lack the latest
 // claims: by 2, no VM boots from a disk that may be stale unless an operator accepts that, and by 3, a returning server sets a
@@ -484,6 +486,8 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 		if err := mb.discardLog(); err != nil {
 			return nil, err
 		}
+	} else if err := local.SaveJSON(mb.pendingForkPath(), pendingFork{plan, order.off, order.cause}); err != nil {
+		return nil, err
 	}
 	if server, err = mb.local.System.Etcd().Serve(ctx, cfg); err != nil {
 		return nil, err
@@ -493,6 +497,48 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 		return nil, fmt.Errorf("continue alone: %w", err)
 	}
 	return server, nil
+}
+
+// pendingFork is stored from before the member becomes the only voter until the fork is recorded. etcd keeps the new list of
+// voters through a crash, so without this note the next daemon would have a quorum, and know of no fork.
+type pendingFork struct {
+	forkPlan
+	Off   []string  `json:"off,omitempty"`
+	Cause forkCause `json:"cause"`
+}
+
+// pendingForkPath is in the member's directory, so that the note is discarded together with the log.
+func (mb *Member) pendingForkPath() string {
+	return filepath.Join(mb.path(local.EtcdDir), "fork.json")
+}
+
+func (mb *Member) forgetPendingFork() error {
+	return errors.Join(os.RemoveAll(mb.pendingForkPath()), atomicfile.SyncDir(mb.path(local.EtcdDir)))
+}
+
+// finishPendingFork records a fork that an earlier daemon has begun, once the member has started. If the member has not
+// become the only voter, the order is dropped, because the other machines may have come back since it was given.
+func (mb *Member) finishPendingFork(ctx context.Context, set *local.Settings, server etcd.Embedded) {
+	text, err := os.ReadFile(mb.pendingForkPath())
+	if err != nil {
+		return
+	}
+	var pending pendingFork
+	voters := records.Voters(server.Members())
+	isOnlyVoter := len(voters) == 1 && voters[0].ID == server.ID()
+	if err = json.Unmarshal(text, &pending); err == nil && isOnlyVoter {
+		mb.local.Log.Warn("continuing as etcd's only voter", "off", pending.Off)
+		mb.rollCalls.forkMu.Lock()
+		defer mb.rollCalls.forkMu.Unlock()
+		err = mb.recordAlone(ctx, set, &aloneOrder{off: pending.Off, cause: pending.Cause}, pending.forkPlan)
+	}
+	if ctx.Err() != nil {
+		return // the next daemon tries again
+	}
+	// The daemon starts even after an error. The cause may be a full etcd, which only a running daemon repairs.
+	if err = errors.Join(err, mb.forgetPendingFork()); err != nil {
+		mb.local.Log.Error("could not record that this host has continued alone: copy the other servers' disks before they rejoin", "err", err)
+	}
 }
 
 // recordAlone begins a new history, and records that the servers which are off are dead. It first forgets the addresses of the
@@ -521,7 +567,7 @@ func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, order *a
 	if err := local.RetryWhile(ctx, records.Silent, func() error { return mb.beginHistory(ctx, c, plan) }); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(mb.path(fillingFile)), atomicfile.SyncDir(mb.local.State)); err != nil {
+	if err := errors.Join(os.RemoveAll(mb.path(fillingFile)), atomicfile.SyncDir(mb.local.State), mb.forgetPendingFork()); err != nil {
 		return err
 	}
 	if order.cause == onDemand {

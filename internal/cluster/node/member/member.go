@@ -80,6 +80,9 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 			cfg.Metered = mb.isMetered()
 			server, err = mb.local.System.Etcd().Serve(ctx, cfg)
 		}
+		if err == nil {
+			mb.finishPendingFork(ctx, set, server)
+		}
 		pause := local.Tick
 		switch {
 		case ctx.Err() != nil:
