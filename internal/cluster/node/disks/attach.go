@@ -18,7 +18,7 @@ import (
 	"tandem/internal/host/site"
 )
 
-// Replicated disks are attached to a VM, detached from it, and deleted.
+// This file attaches replicated disks to a VM, detaches them, and deletes them.
 
 // planReplicated completes the attachment of a new replicated disk, or of one that was detached.
 func planReplicated(s *registry.Snapshot, v client.VM, c client.HardwareChange, size uint64) (client.HardwareChange, error) {
@@ -37,8 +37,8 @@ func planReplicated(s *registry.Snapshot, v client.VM, c client.HardwareChange, 
 	return c, nil
 }
 
-// prepareReplicated makes sure that the right host has a disk that is being attached. If the VM is off, that host's copies become
-// the only current ones.
+// prepareReplicated makes sure that the right host has the disk that is being attached. If the VM is off, that host's copies
+// become the only current ones, because the other hosts lack the new disk.
 func (fl *Filler) prepareReplicated(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, primary string) error {
 	d, _ := specs.DetachedDisk(v, c.Disk.Address())
 	host, err := fl.attachHost(s, v, primary, d)
@@ -52,7 +52,7 @@ func (fl *Filler) prepareReplicated(ctx context.Context, s *registry.Snapshot, v
 	return fl.DiskJobAt(ctx, s, host, v.Name, job)
 }
 
-// attachHost is the host on which a disk joins the VM's other disks.
+// attachHost returns the host on which the disk is added to the VM's other disks.
 func (fl *Filler) attachHost(s *registry.Snapshot, v client.VM, primary string, d client.DetachedDisk) (string, error) {
 	var hosts []string
 	switch {
@@ -81,14 +81,16 @@ func (fl *Filler) attachHost(s *registry.Snapshot, v client.VM, primary string, 
 	return "", api.Refuse("the current copy of %s is on %s: start %s and migrate it there first", d.Disk, strings.Join(hosts, " and "), v.Name)
 }
 
-// checkDetach refuses to take a replicated disk out of a VM that is off while none of its copies is
-// current. Nobody could choose one afterwards, so the disk could never be attached again. A disk
-// that only dead hosts have may go, and so may any disk while the VM's disks are incomplete.
+// checkDetach refuses to detach a replicated disk from a stopped VM while no copy of the disk is current. Nobody could choose
+// a copy afterwards, so the disk could never be attached again. It allows the detachment if only dead hosts have the disk, or
+// if the VM's disks are incomplete anyway.
 func checkDetach(s *registry.Snapshot, v client.VM, disk string) error {
 	holders := observe.HoldersOf(s, disk)
 	current := func(host string) bool { return s.Storage[host].VMs[v.Name].Current(s.Claims[v.Name], []string{disk}) }
 	mayReturn := func(host string) bool { h, _ := s.Node(host); return h.Dead == "" }
-	if observe.IsThere(observe.InstanceOf(s, v).Primary) || s.Filling(v) != nil || slices.ContainsFunc(holders, current) || !slices.ContainsFunc(holders, mayReturn) {
+	runs := observe.IsThere(observe.InstanceOf(s, v).Primary)
+	onlyOnDeadHosts := !slices.ContainsFunc(holders, mayReturn)
+	if runs || s.Filling(v) != nil || slices.ContainsFunc(holders, current) || onlyOnDeadHosts {
 		return nil
 	}
 	return api.Refuse("%s could not be attached to %s again, because none of its copies is current: first choose a copy from 'tandem disk list' "+

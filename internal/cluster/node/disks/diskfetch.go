@@ -25,7 +25,7 @@ import (
 func (sg *Storage) FetchDisks(ctx context.Context, name string, set diskSet) (struct{}, error) {
 	_, s, v, err := sg.records.LoadVM(ctx, name)
 	if err != nil {
-		return struct{}{}, api.Refuse("%v", err) // "not found" would stand for an older daemon
+		return struct{}{}, api.Refuse("%v", err) // The caller would take "not found" to mean that this daemon is too old.
 	}
 	disks, _ := set.idle(s, v)
 	need := registry.Need{Host: sg.records.Self(), Disks: s.Storage[set.From].VMs[name].Used(disks)}
@@ -34,8 +34,12 @@ func (sg *Storage) FetchDisks(ctx context.Context, name string, set diskSet) (st
 		Accept: func(ctx context.Context, r *tasks.Run) error { return r.Claim(ctx, need) }})
 }
 
-// diskCopying is the work of that task. Nothing writes to a VM's disks without a new epoch, so the copy is current if the
-// VM's claim is still the same when the copy is complete.
+// diskCopying is the work of the task that FetchDisks starts.
+//
+// The rule: a fetched copy is installed only if the VM's claim and revision are the same as before the transfer. That is enough
+// because nothing writes to a VM's attached disks without claiming a new epoch, and a detached disk can be written only after
+// an attachment, which changes the revision. If another host claims an epoch after the check, the mark that we write names the
+// old claim, so our copy is stale.
 type diskCopying struct {
 	storage *Storage
 
@@ -71,7 +75,8 @@ func (w *diskCopying) fetch(ctx context.Context, r *tasks.Run) error {
 	if err := sg.receiveDisks(ctx, r, from, v.Name, disks, staging); err != nil {
 		return err
 	}
-	if sg.table.Exclusively(func() { err = sg.installDisks(ctx, s, v, w.Set, staging) }); err == nil {
+	sg.table.Exclusively(func() { err = sg.installDisks(ctx, s, v, w.Set, staging) })
+	if err == nil {
 		sg.awaitReport(ctx, v.Name)
 	}
 	return err
@@ -95,8 +100,8 @@ func (sg *Storage) receiveDisks(ctx context.Context, r *tasks.Run, from client.N
 	return err
 }
 
-// installDisks makes the received files this host's current copies, unless the disks may have
-// changed since the view before. The caller keeps replicas from starting meanwhile.
+// installDisks makes the received files this host's current copies, unless the disks may have changed since the transfer began.
+// before and was are the records and the VM at that time. The caller keeps replicas from starting meanwhile.
 func (sg *Storage) installDisks(ctx context.Context, before *registry.Snapshot, was client.VM, set diskSet, staging string) error {
 	c, s, err := sg.records.Load(ctx)
 	if err != nil {
@@ -105,7 +110,9 @@ func (sg *Storage) installDisks(ctx context.Context, before *registry.Snapshot, 
 	v, _ := s.VM(was.Name)
 	disks, _ := set.idle(s, v)
 	attached, dir := set.Detached == "", sg.local.DiskDir(was.Name)
-	if len(disks) == 0 || !v.Made.Equal(was.Made) || v.Revision != was.Revision || attached && (s.Claims[v.Name] != before.Claims[v.Name] || sg.table.HasReplica(v.Name)) {
+	vmChanged := !v.Made.Equal(was.Made) || v.Revision != was.Revision
+	mayBeWritten := attached && (s.Claims[v.Name] != before.Claims[v.Name] || sg.table.HasReplica(v.Name))
+	if len(disks) == 0 || vmChanged || mayBeWritten {
 		return errDisksChanged
 	}
 	if attached && s.MayBeNewer(v, sg.records.Self()) {
@@ -131,8 +138,8 @@ func (sg *Storage) installDisks(ctx context.Context, before *registry.Snapshot, 
 	return c.SaveVM(ctx, s, v)
 }
 
-// ServeDiskStream sends this host's copies of some replicated disks. It takes no lock on the files,
-// so that the VM can start meanwhile; the receiver then drops what it has.
+// ServeDiskStream sends this host's copies of some replicated disks. It takes no lock on the files, so the VM can start
+// during the transfer. The receiver then discards what it has received.
 func (sg *Storage) ServeDiskStream(w http.ResponseWriter, r *http.Request) {
 	vm, paths := r.PathValue("name"), r.URL.Query()["disk"]
 	for i, disk := range paths {

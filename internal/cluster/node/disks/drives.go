@@ -38,7 +38,7 @@ func NewDrives(rc *records.Records, rl *relay.Relay, filler *Filler, changer *ha
 	return dr
 }
 
-// change makes a change of a VM's disks, unless they are being filled.
+// change applies a change to a VM's disks, unless a create, clone or restore is still writing them.
 func (dr *Drives) change(ctx context.Context, name string, plan hardware.Plan) (client.VM, error) {
 	return dr.changer.Change(ctx, name, func(s *registry.Snapshot, v client.VM) (client.HardwareChange, error) {
 		if err := observe.NotFilling(s, v); err != nil {

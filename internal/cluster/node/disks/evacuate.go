@@ -20,22 +20,21 @@ import (
 	"tandem/internal/cluster/specs"
 )
 
-// The disks of a running VM leave an evacuated host with its replicas. Those that no replica uses,
-// of stopped VMs and templates and detached ones, are copied by the daemons. The evacuated host keeps
-// its files, which remain current until the VM runs.
+// The disks of a running VM leave an evacuated host with the VM's replicas. The daemons copy the idle disks: those of stopped VMs,
+// those of templates, and detached disks. The evacuated host keeps its files, which remain current until the VM runs.
 
-// diskSet is what is copied in one piece: all attached replicated disks of a VM, or one detached disk.
+// diskSet names the disks that are copied together: all attached replicated disks of a VM, or one detached disk.
 type diskSet struct {
 	From     string `json:"from"`               // the host that has a current copy
-	Detached string `json:"detached,omitempty"` // its address; empty for the attached disks
+	Detached string `json:"detached,omitempty"` // the address of the detached disk; empty for the attached disks
 }
 
 // idle returns the disks of a set and the hosts with current copies, or no disks if a replica may write to them.
 func (d diskSet) idle(s *registry.Snapshot, v client.VM) (disks, hosts []string) {
-	switch out, is := specs.DetachedDisk(v, d.Detached); {
+	switch detached, isDetached := specs.DetachedDisk(v, d.Detached); {
 	case v.Deleted:
-	case is:
-		disks, hosts = []string{out.Disk}, observe.DetachedHosts(s, out)
+	case isDetached:
+		disks, hosts = []string{detached.Disk}, observe.DetachedHosts(s, detached)
 	case d.Detached == "" && s.Filling(v) == nil && observe.HasEnded(s, v, d.From, ""):
 		disks, hosts = specs.ReplicatedDisks(v.Spec), observe.CurrentHosts(s, v)
 	}
@@ -79,7 +78,7 @@ func (e *evacuator) scan(ctx context.Context) error {
 	return nil
 }
 
-// copyOut gives a set one more copy, unless the hosts that stay have as many as the VM needs to run.
+// copyOut has one more host copy a set of disks, unless the hosts that stay already have as many copies as the VM needs.
 func (e *evacuator) copyOut(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, set diskSet) {
 	disks, hosts := set.idle(s, v)
 	key, want := v.Name+" "+set.Detached, 1
@@ -87,12 +86,14 @@ func (e *evacuator) copyOut(ctx context.Context, c *etcd.Client, s *registry.Sna
 		want += max(v.Spec.Backups, 1)
 	}
 	peers := observe.Staying(s, e.records.PeersUp(s))
-	free := slices.DeleteFunc(slices.Clone(peers), func(h client.Node) bool { return slices.Contains(hosts, h.Name) })
-	if len(disks) == 0 || len(free) == 0 || len(peers)-len(free) >= want || time.Since(e.failed[key].at) < snapshots.RetryEvery {
+	lacking := slices.DeleteFunc(slices.Clone(peers), func(h client.Node) bool { return slices.Contains(hosts, h.Name) })
+	hasEnough := len(peers)-len(lacking) >= want
+	failedRecently := time.Since(e.failed[key].at) < snapshots.RetryEvery
+	if len(disks) == 0 || len(lacking) == 0 || hasEnough || failedRecently {
 		return
 	}
 	var reasons []string
-	for _, peer := range bestForDisks(s, v, set.From, free) {
+	for _, peer := range bestForDisks(s, v, set.From, lacking) {
 		err := e.askToFetchDisks(ctx, peer, v.Name, set)
 		if err == nil {
 			delete(e.failed, key)
@@ -108,8 +109,8 @@ func (e *evacuator) copyOut(ctx context.Context, c *etcd.Client, s *registry.Sna
 	e.failed[key] = failedCopy{time.Now(), why}
 }
 
-// bestForDisks is bestForCopy, but prefers the hosts that have the VM's labels, and then those with
-// its attached disks, where a detached disk can be attached again.
+// bestForDisks sorts hosts like snapshots.BestForCopy, but prefers those that have the VM's labels. Next it prefers those that
+// have the VM's attached disks, because only there can a detached disk be attached again.
 func bestForDisks(s *registry.Snapshot, v client.VM, from string, peers []client.Node) []client.Node {
 	current := observe.CurrentHosts(s, v)
 	cost := func(h client.Node) (sum int) {

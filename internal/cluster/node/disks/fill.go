@@ -29,10 +29,10 @@ import (
 	"tandem/internal/services/filedisk"
 )
 
-// A VM's disks are filled from an image, another VM or a snapshot, on the host that has the source. That host takes an epoch
-// of its own, as a copy of the VM would, so the disks fence all older copies. A filling is a task (filltask.go).
+// To fill a VM's disks is to copy data into them from an image, another VM or a snapshot. The host that has the source does it,
+// as a task (filltask.go). fillwriter.go argues why no replica can use the disks meanwhile.
 
-// Filler writes whole disks: it fills them, and copies those of a VM that is off.
+// Filler writes whole disks. It fills the disks of new and restored VMs, and takes the snapshots of VMs that are off.
 type Filler struct {
 	local    *local.Host
 	records  *records.Records
@@ -72,26 +72,26 @@ func NewFiller(p Parts) *Filler {
 
 // Filling is the request to a host to fill a VM's disks.
 type Filling struct {
-	Slots    []int  `json:"slots"`              // of the VM's disks that are filled
-	Image    string `json:"image,omitempty"`    // from its disk
-	Of       string `json:"of,omitempty"`       // or from those of this VM, in the same slots
-	Snapshot string `json:"snapshot,omitempty"` // as they were in this one of its snapshots; else as they are
-	Empty    bool   `json:"empty,omitempty"`    // they are new
-	Start    bool   `json:"start,omitempty"`    // the VM, afterwards
-	Drop     bool   `json:"drop,omitempty"`     // the snapshot, afterwards
-	Resume   bool   `json:"resume,omitempty"`   // the VM goes on from the snapshot
+	Slots    []int  `json:"slots"`              // the slots of the VM's disks that are filled
+	Image    string `json:"image,omitempty"`    // the image whose disk is the source
+	Of       string `json:"of,omitempty"`       // the VM whose disks in the same slots are the source, if there is no image
+	Snapshot string `json:"snapshot,omitempty"` // the snapshot of that VM; empty for its present disks
+	Empty    bool   `json:"empty,omitempty"`    // the target disks are new, so there is no old data to protect
+	Start    bool   `json:"start,omitempty"`    // start the VM afterwards
+	Drop     bool   `json:"drop,omitempty"`     // delete the snapshot afterwards
+	Resume   bool   `json:"resume,omitempty"`   // the VM resumes from the snapshot's memory instead of booting
 
-	Made       []string          `json:"made,omitempty"`        // disks that were made for the VM, if there are more than these
-	OtherDisks client.OtherDisks `json:"other_disks,omitempty"` // of a restore
+	Made       []string          `json:"made,omitempty"`        // all disks that were created for the VM, if Slots has only some
+	OtherDisks client.OtherDisks `json:"other_disks,omitempty"` // what a restore does about a disk of the snapshot that is no longer attached
 
 	Adopt map[int]string `json:"adopt,omitempty"` // by slot: the unused replicated disk that becomes the VM's
 
-	pins  *client.Pins // of the VM: which image is meant, and where its disk is
-	from  map[int]int  // of a restore: the slot in the snapshot, by the VM's slot
-	patch Patch        // of a restore, if it has the disks instead of the snapshot
+	pins  *client.Pins // the VM's pins, which identify the image and its disk
+	from  map[int]int  // for a restore: the slot in the snapshot, by the VM's slot
+	patch Patch        // for a restore: if set, the data comes from here instead of the snapshot
 }
 
-// New are the disks that were created for a new VM. They are deleted with it if they cannot be filled.
+// New returns the disks that were created for a new VM. If they cannot be filled, they are deleted with the VM.
 func (f Filling) New(v client.VM) (disks []string) {
 	if !f.Empty || f.Made != nil {
 		return f.Made
@@ -126,8 +126,8 @@ func (fl *Filler) Begin(ctx context.Context, v client.VM, host string, f Filling
 type fillPlan struct {
 	Slots []int       `json:"slots"`
 	From  map[int]int `json:"from,omitempty"` // see Filling.from
-	Size  uint64      `json:"size"`           // of the disks
-	Need  uint64      `json:"need"`           // bytes on that host
+	Size  uint64      `json:"size"`           // the total size of the sources, in bytes
+	Need  uint64      `json:"need"`           // the space that the replicated disks take on that host, in bytes
 
 	Stores map[string]uint64 `json:"stores,omitempty"` // see registry.Need
 }
@@ -144,7 +144,8 @@ func (fl *Filler) planAt(ctx context.Context, s *registry.Snapshot, host, vm str
 // Plan checks that this host can do a filling, and measures its sources. It changes nothing.
 func (fl *Filler) Plan(ctx context.Context, vm string, f Filling) (p fillPlan, err error) {
 	_, s, v, err := fl.records.LoadVM(ctx, vm)
-	if f.pins = v.Spec.Pins; err == nil && f.Of == vm && !f.Empty {
+	f.pins = v.Spec.Pins
+	if err == nil && f.Of == vm && !f.Empty {
 		err = fl.planRestore(v, &f)
 	}
 	if err == nil {
@@ -233,7 +234,8 @@ func (fl *Filler) dataOn(ctx context.Context, s *registry.Snapshot, v client.VM,
 	return snapshot.SpaceFor(from)
 }
 
-// growth returns how much a disk in a store grows at least if it gets some bytes of data instead of its own. It is 0 if that is unknown.
+// growth returns the least number of bytes by which a disk in a store grows if its contents are replaced by data bytes. It is 0
+// if that is unknown.
 func growth(ctx context.Context, disk string, data uint64) uint64 {
 	old, err := snapshot.Look(ctx, disk)
 	if err != nil {

@@ -14,14 +14,14 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// Daemons up to 0.5 have no tasks. They ask each other to fill disks, and report in registry.Filling.
+// Daemons up to 0.5 have no tasks. They ask each other to fill disks, and report their progress in a registry.Filling.
 
 // fillingBegun is the answer of the host that fills the disks.
 type fillingBegun struct {
 	Stops bool `json:"stops,omitempty"` // that host stops the VM when it is ready; an older daemon waits for the caller to do so
 }
 
-// FillForPeer begins a filling that such a daemon has asked for.
+// FillForPeer begins a filling that an older daemon has asked for.
 func (fl *Filler) FillForPeer(ctx context.Context, name string, f Filling) (fillingBegun, error) {
 	_, _, v, err := fl.records.LoadVM(ctx, name)
 	if err == nil {
@@ -30,12 +30,12 @@ func (fl *Filler) FillForPeer(ctx context.Context, name string, f Filling) (fill
 	return fillingBegun{Stops: true}, err
 }
 
-// byOlder stands in for who has asked, which such a daemon does not say.
+// byOlder names "an older daemon" as the requester, because such a daemon does not pass on the user's name.
 func byOlder(ctx context.Context) context.Context {
 	return api.WithGrant(ctx, api.Grant{By: "an older daemon"})
 }
 
-// askOlder leaves the filling to such a daemon.
+// askOlder leaves the filling to an older daemon.
 func (w *Fill) askOlder(ctx context.Context, r *tasks.Run, peer client.Node) error {
 	var begun fillingBegun
 	r.Release()
@@ -43,7 +43,8 @@ func (w *Fill) askOlder(ctx context.Context, r *tasks.Run, peer client.Node) err
 	if older.Unsupported(err) {
 		return api.Refuse("%s runs an older tandem, which does not support this operation: upgrade it first", peer.Name)
 	}
-	if w.Older = err == nil; w.Older && !begun.Stops && !w.Job.Empty {
+	w.Older = err == nil
+	if w.Older && !begun.Stops && !w.Job.Empty {
 		_, err = w.filler.records.Change(ctx, w.VM.Name, func(v *client.VM) { v.Power = false })
 	}
 	return err

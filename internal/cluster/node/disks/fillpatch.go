@@ -17,14 +17,14 @@ import (
 	"tandem/internal/services/filedisk"
 )
 
-// Patch has only those blocks of a restore in which the VM's disks differ. They are written in place, and are noted in the write-intent
-// bitmap of a replicated disk, so the other servers get just these too.
+// Patch holds only the blocks in which a VM's disks differ from the state that is being restored. They are written in place. The
+// write-intent bitmap of a replicated disk records them, so the other servers also resynchronize only these blocks.
 type Patch interface {
 	// File returns the sparse file with the blocks of the disk in a slot.
 	File(slot int) string
 	// CatchUp adds the blocks that the running VM has written meanwhile.
 	CatchUp(ctx context.Context, r *tasks.Run) error
-	// Complete adds the rest, and returns all.
+	// Complete adds the blocks that the VM wrote before it stopped, and returns the extents of the whole patch.
 	Complete(ctx context.Context, r *tasks.Run, ended Ended) ([]history.Extent, error)
 }
 
@@ -34,10 +34,10 @@ type Ended struct {
 	Claim   registry.Claim // zero if it is not known
 }
 
-// UsePatch makes a restore take its disks from a patch on this host. It is not saved with the task.
+// UsePatch makes a restore take its data from a patch on this host. The patch is not saved with the task.
 func (w *Fill) UsePatch(p Patch) { w.Job.patch = p }
 
-// OpenLive opens this host's copy of a VM's disk, or its shared one, which the guest may be writing to.
+// OpenLive opens a VM's disk for reading while the guest may be writing to it. For a replicated disk it opens this host's copy.
 func (fl *Filler) OpenLive(ctx context.Context, s *registry.Snapshot, v client.VM, slot int) (snapshot.Source, error) {
 	if disk := v.Spec.Disks[slot].Address(); site.IsReplicated(disk) {
 		return snapshot.OpenFile(fl.local.DiskDir(v.Name).Resolve(disk))
@@ -56,7 +56,7 @@ func (p *fillAttempt) catchUp(ctx context.Context) error {
 	return err
 }
 
-// patchDisks is overwrite for some blocks.
+// patchDisks is like overwrite, but writes only the given blocks.
 func (p *fillAttempt) patchDisks(ctx context.Context, blocks []history.Extent, shared []world.Disk, woken <-chan struct{}) error {
 	if err := p.giveUpOldData(ctx); err != nil {
 		return err

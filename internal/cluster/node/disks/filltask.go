@@ -33,21 +33,21 @@ type Fill struct {
 	VM    client.VM   `json:"vm"`
 	Job   Filling     `json:"job"`
 	From  map[int]int `json:"from,omitempty"`  // see Filling.from
-	Live  bool        `json:"live,omitempty"`  // the snapshot is being taken for it
-	Older bool        `json:"older,omitempty"` // a daemon without tasks does it
+	Live  bool        `json:"live,omitempty"`  // the source is a running VM, of which a temporary snapshot is taken
+	Older bool        `json:"older,omitempty"` // an older daemon, which has no tasks, does the work
 
-	// View is published beside the VM. It keeps the daemons of all releases from starting the VM.
+	// View is the record of the filling in etcd. While it shows work in progress, no daemon of any release starts the VM.
 	View   registry.Filling  `json:"view"`
-	Before *registry.Filling `json:"before,omitempty"` // what it has replaced there
+	Before *registry.Filling `json:"before,omitempty"` // the record that View has replaced, if any
 
-	SourceEpoch uint64 `json:"source_epoch,omitempty"` // of a VM that is cloned while it is off
-	Token       string `json:"token,omitempty"`        // with which it takes an epoch
-	Filled      bool   `json:"filled,omitempty"`
+	SourceEpoch uint64 `json:"source_epoch,omitempty"` // the epoch of the source VM, if that is cloned while it is off
+	Token       string `json:"token,omitempty"`        // the owner's name under which the task claims an epoch
+	Filled      bool   `json:"filled,omitempty"`       // all data has been written
 
-	GenerationID string `json:"generation_id,omitempty"` // that the VM gets with its new disks
+	GenerationID string `json:"generation_id,omitempty"` // the ID that the VM gets with its new disks
 }
 
-// NewFill returns a Fill that is yet to get its VM and its Job.
+// NewFill returns a Fill whose VM and Job the caller still has to set.
 func (fl *Filler) NewFill() *Fill { return &Fill{filler: fl} }
 
 func (w *Fill) begin(ctx context.Context, enter func(context.Context) error, prepare func(context.Context, *tasks.Run) error) error {
@@ -57,7 +57,8 @@ func (w *Fill) begin(ctx context.Context, enter func(context.Context) error, pre
 	case !f.Empty:
 		q.Kind, q.Text = client.TaskRestore, "restore "+f.String()
 	case f.Of != "" && f.Of != vm:
-		if q.Kind, q.Of = client.TaskClone, f.Of; f.Snapshot == "" || w.Live {
+		q.Kind, q.Of = client.TaskClone, f.Of
+		if f.Snapshot == "" || w.Live {
 			q.Locks.Reads = f.Of
 		}
 	}
@@ -112,19 +113,21 @@ func (w *Fill) claim(ctx context.Context, r *tasks.Run, s *registry.Snapshot, si
 	return w.publish(ctx)
 }
 
-// publish writes the view, unless the VM is gone or an older daemon has begun another filling.
+// publish writes View to etcd, unless the VM or the task is gone, or an older daemon has begun another filling.
 func (w *Fill) publish(ctx context.Context) error {
 	w.View.Node, w.View.Boot, w.View.Ended = w.filler.records.Self(), w.filler.local.Boot, time.Now().Unix()
 	return w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v client.VM) error {
 		_, runs := s.Task(w.View.Task)
-		if f := s.Filling(v); !runs || f != nil && f.Over == "" && f.Task != w.View.Task && !w.Job.Empty {
+		f := s.Filling(v)
+		anotherRuns := f != nil && f.Over == "" && f.Task != w.View.Task
+		if !runs || anotherRuns && !w.Job.Empty {
 			return records.ErrForgotten
 		}
 		return c.SaveFilling(ctx, s, v.Name, &w.View)
 	})
 }
 
-// withVM is Records.Retry for as long as the VM exists.
+// withVM is like Records.Retry, but fails with records.ErrForgotten once the VM has been deleted.
 func (w *Fill) withVM(ctx context.Context, do func(*etcd.Client, *registry.Snapshot, client.VM) error) error {
 	return w.filler.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		if v, exists := s.VM(w.VM.Name); exists && !v.Deleted && v.Made.Equal(w.VM.Made) {
@@ -172,7 +175,7 @@ func (w *Fill) stopVM(ctx context.Context, r *tasks.Run) error {
 	})
 }
 
-// finish withdraws the view, and starts the VM if that was asked for.
+// finish removes View from etcd, and starts the VM if that was requested.
 func (w *Fill) finish(ctx context.Context, r *tasks.Run) error {
 	w.Filled, w.GenerationID = true, cmp.Or(w.GenerationID, uuid.NewString())
 	if err := cmp.Or(r.Save(ctx), os.RemoveAll(r.Dir(local.DisksDir)), w.dropSnapshot(ctx)); err != nil {
@@ -184,9 +187,9 @@ func (w *Fill) finish(ctx context.Context, r *tasks.Run) error {
 		w.View.Whole, w.View.Resume, left = true, w.Job.Snapshot, &w.View
 	}
 	err := w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v client.VM) error {
-		if v.GenerationID != w.GenerationID { // before the VM can start
+		if v.GenerationID != w.GenerationID { // The ID must change before the VM can start.
 			v.GenerationID = w.GenerationID
-			return cmp.Or(c.SaveVM(ctx, s, v), etcd.ErrChanged) // the next round has the new record
+			return cmp.Or(c.SaveVM(ctx, s, v), etcd.ErrChanged) // Retry calls this function again with the new record.
 		}
 		if err := w.withdraw(ctx, c, s, left, "the disks were filled from "+w.View.From); err != nil {
 			return err
@@ -203,7 +206,7 @@ func (w *Fill) finish(ctx context.Context, r *tasks.Run) error {
 	return err
 }
 
-// withdraw replaces the view by what is left of it, and records an event, unless that has been done.
+// withdraw replaces View in etcd by left, which may be nil, and records an event. It does nothing the second time.
 func (w *Fill) withdraw(ctx context.Context, c *etcd.Client, s *registry.Snapshot, left *registry.Filling, event string) error {
 	vm := w.VM.Name
 	if f := s.Fillings[vm]; f.Task != w.View.Task || f.Whole || f.Over != "" {

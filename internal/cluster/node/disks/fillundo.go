@@ -19,20 +19,21 @@ import (
 	"tandem/internal/host/site"
 )
 
-// Undo implements tasks.Work. A new VM is removed with its disks. A restored one goes on with its old disks if they are intact.
+// Undo implements tasks.Work. A new VM is removed with its disks. A VM that was being restored keeps its old disks if they are intact.
 func (w *Fill) Undo(ctx context.Context, r *tasks.Run) (err error) {
 	switch t := r.Task(); {
 	case w.Older && t.CancelledBy != "" && !t.Committed:
 		return tasks.ErrTooLate
 	case w.Older, w.VM.Name == "":
 		return nil
-	case w.Filled: // Its host was lost at the very end.
+	case w.Filled: // The task's host was lost after it had written all data.
 		err = w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, _ client.VM) error {
 			return w.withdraw(ctx, c, s, nil, "the disks were filled from "+w.View.From)
 		})
 	case w.Job.Empty:
 		w.filler.storage.awaitReport(ctx, w.VM.Name)
-		if err = cmp.Or(w.dropSnapshot(ctx), w.filler.UndoCreation(ctx, w.VM, w.Job.New(w.VM), t.Err())); err == nil {
+		err = cmp.Or(w.dropSnapshot(ctx), w.filler.UndoCreation(ctx, w.VM, w.Job.New(w.VM), t.Err()))
+		if err == nil {
 			r.Explain(w.VM.Name + " was not created: " + t.Error)
 		}
 	case w.View.Task != "":
@@ -53,8 +54,11 @@ func (w *Fill) undoRestore(ctx context.Context, r *tasks.Run) error {
 		if t.Outcome == client.TaskCancelled {
 			left = w.Before
 		}
-		if err := w.withdraw(ctx, c, s, left, observe.FillingState(&failed)); err != nil || v.Power || !failed.Intact || !failed.Stopped {
+		if err := w.withdraw(ctx, c, s, left, observe.FillingState(&failed)); err != nil {
 			return err
+		}
+		if v.Power || !failed.Intact || !failed.Stopped {
+			return nil
 		}
 		return powerOn(ctx, c, s, v)
 	})
@@ -87,6 +91,6 @@ func (fl *Filler) UndoCreation(ctx context.Context, v client.VM, disks []string,
 				return err
 			}
 		}
-		return Discard(ctx, c, s, replicated...) // last, because a request is void while the VM has the disk
+		return Discard(ctx, c, s, replicated...) // This comes last, because a request to delete a disk is ignored while a VM has the disk.
 	})
 }

@@ -31,17 +31,31 @@ import (
 	"tandem/internal/machine/event"
 )
 
-// restTime is how long a VM may take to stop before its disks are filled, or etcd to answer.
-const restTime = time.Minute
+// This file writes the data of a create, clone or restore. No replica may write to the disks meanwhile, and no VM may start from
+// disks that are half written. These rules ensure that:
+//
+//  1. The filling is recorded in etcd before anything is written (Fill.View). No daemon starts a VM while that record shows work in progress.
+//  2. The task waits until the VM has stopped, and then claims its next epoch as a replica would. A replica that is still alive
+//     somewhere loses its next claim. Opening the shared disks in the new epoch fences that replica, and the claim
+//     makes the other hosts' copies of replicated disks stale.
+//  3. Before the first step that destroys old data or makes its last current copy stale, the record loses its flag Intact
+//     (giveUpOldData). After a failure, the VM may start again only if that flag is still set.
+//  4. A copy that was stale is marked as current only after all its data has been written (finishReplicated).
+//
+// Rule 2 assumes that the store or the device of a shared disk enforces fencing, as a failover does.
 
-// takeEpoch waits until no copy of a VM runs, and takes its next epoch, so that no older copy can continue. keeps says whether
-// this host's copies of its replicated disks are current in that epoch.
-func (fl *Filler) takeEpoch(ctx context.Context, v client.VM, token string, keeps func(*registry.Snapshot) (bool, error)) (s *registry.Snapshot, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, restTime, fmt.Errorf("could not get exclusive use of the VM's disks within %v", restTime))
+// stopTimeout limits the wait for a VM to stop, and for etcd to answer, before the VM's disks are filled.
+const stopTimeout = time.Minute
+
+// takeEpoch waits until no copy of a VM runs, and claims its next epoch, so that no older copy can continue. staysCurrent reports
+// whether this host's copies of the replicated disks are to be current in the new epoch.
+func (fl *Filler) takeEpoch(ctx context.Context, v client.VM, token string, staysCurrent func(*registry.Snapshot) (bool, error)) (s *registry.Snapshot, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, stopTimeout, fmt.Errorf("could not get exclusive use of the VM's disks within %v", stopTimeout))
 	defer cancel()
 	var last error
 	for ctx.Err() == nil {
-		if s, last = fl.tryEpoch(ctx, v, token, keeps); last == nil || errors.As(last, new(client.Failure)) {
+		s, last = fl.tryEpoch(ctx, v, token, staysCurrent)
+		if last == nil || errors.As(last, new(client.Failure)) {
 			return s, last
 		}
 		time.Sleep(local.Tick)
@@ -49,7 +63,7 @@ func (fl *Filler) takeEpoch(ctx context.Context, v client.VM, token string, keep
 	return nil, fmt.Errorf("%w: %w", context.Cause(ctx), last)
 }
 
-func (fl *Filler) tryEpoch(ctx context.Context, v client.VM, token string, keeps func(*registry.Snapshot) (bool, error)) (*registry.Snapshot, error) {
+func (fl *Filler) tryEpoch(ctx context.Context, v client.VM, token string, staysCurrent func(*registry.Snapshot) (bool, error)) (*registry.Snapshot, error) {
 	c, s, err := fl.records.Load(ctx)
 	if err != nil {
 		return nil, err
@@ -58,18 +72,18 @@ func (fl *Filler) tryEpoch(ctx context.Context, v client.VM, token string, keeps
 	if cl.Owner != token && !observe.HasEnded(s, v, fl.records.Self(), token) {
 		return nil, fmt.Errorf("%s has not stopped yet", v.Name)
 	}
-	if cl.Owner == token { // the answer was lost
+	if cl.Owner == token { // An earlier attempt has won the claim, but its answer was lost.
 		return s, nil
 	}
 	next := registry.Claim{Epoch: cl.Epoch + 1, Owner: token}
-	current, err := keeps(s)
+	current, err := staysCurrent(s)
 	if err == nil && current {
 		err = fl.storage.markCurrent(v.Name, diskClaim(next))
 	}
 	if err != nil {
 		return nil, err
 	}
-	// The VM counts as off from the moment on in which we have the epoch.
+	// This record makes the VM count as off as soon as we own the epoch.
 	off := registry.Copy{Token: token, Role: observe.RolePrimary, Epoch: cl.Epoch + 1, End: control.EndOff, Why: "its disks were filled"}
 	if err := c.SaveCopy(ctx, v.Name, fl.records.Self(), off); err != nil {
 		return nil, err
@@ -78,14 +92,14 @@ func (fl *Filler) tryEpoch(ctx context.Context, v client.VM, token string, keeps
 	return s, c.TakeEpoch(ctx, v.Name, off.Epoch, token)
 }
 
-// arbiterOf lets the filling open a VM's disks under the identity of that VM.
-type arbiterOf struct {
+// clusterArbiter gives package site the cluster's ID, which it needs to open a VM's disks. It implements no other method.
+type clusterArbiter struct {
 	world.Arbiter
 	id string
 }
 
-// ID is what package site asks for.
-func (a arbiterOf) ID() string { return a.id }
+// ID returns the cluster's ID.
+func (a clusterArbiter) ID() string { return a.id }
 
 // fillAttempt is one attempt at a phase that copies data.
 type fillAttempt struct {
@@ -96,11 +110,12 @@ type fillAttempt struct {
 	ended    Ended
 }
 
-// attempt makes a phase that has all sources open.
+// attempt returns the function of a phase, which opens all sources and then calls do.
 func (w *Fill) attempt(do func(*fillAttempt, context.Context, *registry.Snapshot) error) func(context.Context, *tasks.Run) error {
 	return func(ctx context.Context, r *tasks.Run) error {
 		_, s, err := w.filler.records.Load(ctx)
-		if err = cmp.Or(err, w.publish(ctx)); err != nil {
+		err = cmp.Or(err, w.publish(ctx))
+		if err != nil {
 			return err
 		}
 		w.Job.pins, w.Job.from = w.VM.Spec.Pins, w.From
@@ -125,7 +140,7 @@ func (p *fillAttempt) staged(slot int) string {
 	return filepath.Join(p.run.Dir(local.DisksDir), strconv.Itoa(slot))
 }
 
-// meter returns the function that counts the bytes of the replicated disks, or those of the shared ones, which follow them.
+// meter returns a function that adds written bytes to the progress. The replicated disks are counted first, and then the shared disks.
 func (p *fillAttempt) meter(ctx context.Context, replicated bool) func(bytes uint64) {
 	var now client.Progress
 	for slot, from := range p.sources {
@@ -133,12 +148,14 @@ func (p *fillAttempt) meter(ctx context.Context, replicated bool) func(bytes uin
 			now.Total += from.Size()
 		}
 	}
-	if p.View.Done = 0; !replicated {
+	p.View.Done = 0
+	if !replicated {
 		p.View.Done = p.View.Size - now.Total
 	}
 	return func(bytes uint64) {
 		now.Done, p.View.Done = now.Done+bytes, p.View.Done+bytes
-		if p.run.Progress(now); time.Since(p.reported) > local.LoadEvery {
+		p.run.Progress(now)
+		if time.Since(p.reported) > local.LoadEvery {
 			_ = p.publish(ctx) // the next phase finds out if the VM is gone
 			p.reported = time.Now()
 		}
@@ -219,7 +236,8 @@ func (fl *Filler) checkStillOff(ctx context.Context, vm string, epoch uint64) er
 	})
 }
 
-// takeDisks takes the VM's next epoch, and opens its shared disks in that. A later attempt takes another, which fences this one.
+// takeDisks claims the VM's next epoch, and opens the shared disks in that epoch. A later attempt claims another epoch, which
+// fences this attempt.
 func (p *fillAttempt) takeDisks(ctx context.Context, s *registry.Snapshot) (claim registry.Claim, devices world.Devices, woken <-chan struct{}, err error) {
 	if p.Token == "" || s.Claims[p.VM.Name].Owner == p.Token {
 		p.Token = processes.NewToken()
@@ -249,12 +267,12 @@ func (p *fillAttempt) takeDisks(ctx context.Context, s *registry.Snapshot) (clai
 			slots[slot].Disk = v.Spec.Disks[slot].Address()
 		}
 	}
-	devices, err = site.New(site.Config{VM: v.Name, Owner: token, Arbiter: arbiterOf{id: s.Identity.ID}, Slots: slots, Wake: wake}).OpenNow(event.Epoch(claim.Epoch))
+	devices, err = site.New(site.Config{VM: v.Name, Owner: token, Arbiter: clusterArbiter{id: s.Identity.ID}, Slots: slots, Wake: wake}).OpenNow(event.Epoch(claim.Epoch))
 	return claim, devices, woken, err
 }
 
-// reserve has the stores allocate the blocks that a restore will write. If one store has no space
-// for that, all of them get their space back.
+// reserve has the stores allocate the blocks that a restore will write. If one store lacks the space, the blocks are released
+// again in all stores.
 func (p *fillAttempt) reserve(ctx context.Context, s *registry.Snapshot, disks []world.Disk, woken <-chan struct{}) (err error) {
 	for _, slot := range p.Job.Slots {
 		if !p.View.Intact || !nbd.IsURL(p.VM.Spec.Disks[slot].Address()) {
@@ -277,7 +295,7 @@ func (p *fillAttempt) reserve(ctx context.Context, s *registry.Snapshot, disks [
 	return nil
 }
 
-// giveUpOldData records that the VM must not start any more unless the filling succeeds.
+// giveUpOldData records that the old data is about to be lost, so the VM must not start until a filling succeeds.
 func (p *fillAttempt) giveUpOldData(ctx context.Context) error {
 	if !p.View.Intact {
 		return nil

@@ -23,10 +23,16 @@ import (
 	"tandem/internal/cluster/specs"
 )
 
-// After a fork (registry.Fork) each host compares its copies with the data that the VM continues from. A copy
-// that may be newer is set aside as soon as the VM has gone on without it. Until then an operator can still choose it.
+// After a fork (registry.Fork), a VM continues from data that may not be its newest. This file keeps the newer data from being lost.
+//
+// The rule: a copy that may have writes which the VM lacks (registry.Snapshot.MayBeNewer) is set aside, and is never overwritten
+// or deleted automatically. That happens once another host has a current copy, and either that host is up or the VM has
+// continued. Until then an operator can still choose to start from this copy.
+//
+// A host records that it has checked a fork only after it has set its copies aside, so a crash in between makes it repeat the
+// check. The rule assumes that nothing resynchronizes, replaces or deletes a copy for which MayBeNewer is true.
 
-// checkedFile holds Storage.Checked. It is on the drive of the disks, so that it is rolled back or replaced with them.
+// checkedFile holds registry.Storage.Checked. It is on the same drive as the disks, so that it is rolled back or replaced with them.
 const checkedFile = ".checked.json"
 
 func (sg *Storage) checkedPath() string {
@@ -90,7 +96,8 @@ func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.S
 			_, exists := s.VM(vm)
 			return !exists && len(sg.storage.VMs[vm].Disks) == 0 // a recovery restores one VM after another
 		})
-		if delete(checked, v.Name); len(forks) > 0 {
+		delete(checked, v.Name)
+		if len(forks) > 0 {
 			checked[v.Name] = forks[len(forks)-1].ID
 		}
 		renamed := make(chan string, len(files.Disks))
@@ -117,14 +124,15 @@ func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.S
 			}
 			continue
 		}
-		if sg.storage.Checked = checked; len(checked) == 0 {
+		sg.storage.Checked = checked
+		if len(checked) == 0 {
 			sg.storage.Checked = nil // as etcd returns it
 		}
 		sg.local.Kick()
 	}
 }
 
-// trust makes the copies current again that this host has doubted since it continued alone.
+// trust makes this host's copies current again. Their mark was suspended because another server might have had newer disks.
 func (sg *Storage) trust(ctx context.Context, c *etcd.Client, vm string) {
 	if err := sg.local.OnDrive(sg.local.DiskDir(vm).Trust); err != nil {
 		sg.records.Complain(ctx, c, vm, "the copy on "+sg.records.Self()+" is the newest, and can't be marked as current: "+err.Error())
@@ -134,11 +142,11 @@ func (sg *Storage) trust(ctx context.Context, c *etcd.Client, vm string) {
 	sg.local.Kick()
 }
 
-// setAside renames the copies of a VM's disks. The mark goes last, so that a crash leaves the rest to be done.
+// setAside renames the copies of a VM's disks. It changes the mark last, so that the work is repeated after a crash.
 func (sg *Storage) setAside(v client.VM, files registry.DiskFiles, renamed chan<- string) error {
 	dir := sg.local.DiskDir(v.Name)
 	for address, file := range files.Disks {
-		// A disk that the records don't know may have been attached in the lost time. It stays as it is, like a detached one.
+		// A disk that the records don't list may have been attached in the history that was lost. It stays as it is, like a detached disk.
 		if file.SetAside != "" || !slices.Contains(specs.ReplicatedDisks(v.Spec), address) {
 			continue
 		}

@@ -25,6 +25,7 @@ import (
 // newest copy links its files under new addresses, and removes the old names once the VM exists. So a
 // failed creation loses nothing, and older copies on other hosts are never mistaken for the new VM's.
 
+// CheckAdoptable refuses a disk that a VM keeps, that is being deleted, or that is in use.
 func CheckAdoptable(s *registry.Snapshot, disk string) error {
 	for _, v := range s.VMs {
 		switch {
@@ -41,14 +42,14 @@ func CheckAdoptable(s *registry.Snapshot, disk string) error {
 	return observe.CheckNotInUse(s, disk)
 }
 
-// closeTime is how long the hosts may take to report that a disk which has left its drive is closed.
+// closeTime is how long the hosts may take to report that they have closed a disk that was detached or moved.
 const closeTime = 5 * time.Second
 
-// AwaitClosed gives the hosts that time, so that a command can follow a detach or a move at once. It refuses nothing.
+// AwaitClosed waits up to closeTime for those reports, so that a command can follow a detach or a move at once.
 func AwaitClosed(ctx context.Context, rc *records.Records, disks ...string) {
 	ctx, cancel := context.WithTimeout(ctx, closeTime)
 	defer cancel()
-	_ = tasks.Poll(ctx, func() (bool, error) { // the caller's own check names any cause
+	_ = tasks.Poll(ctx, func() (bool, error) { // The caller checks the disks itself, and reports any problem.
 		_, s, err := rc.Load(ctx)
 		if err != nil {
 			return false, err
@@ -70,7 +71,7 @@ func (sg *Storage) leftoverDir(s *registry.Snapshot, disk string) (site.DiskDir,
 	return "", fmt.Errorf("%s no longer has a copy of %s", sg.records.Self(), disk)
 }
 
-// linkLeftover gives the file of a disk that no VM keeps a second name, as a disk of a new VM.
+// linkLeftover makes an unused disk's file a disk of a new VM, with a hard link.
 func (sg *Storage) linkLeftover(old, vm, address string) error {
 	dir, err := sg.leftoverDir(sg.records.Newest(), old)
 	if err != nil {

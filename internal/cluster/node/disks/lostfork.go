@@ -22,30 +22,36 @@ import (
 	"tandem/internal/cluster/split"
 )
 
-// A server's state directory may be restored to before a fork that no other machine has seen. Only its disks then remember
-// that the VM has gone on. The server puts the fork back into the records, and the others start no such VM meanwhile.
+// A server's state directory may be restored from a backup that was made before a fork, and no other machine may have seen that
+// fork. Only the server's disks then show that the VM has continued.
+//
+// The rule: a server whose disks name a fork that the records lack, and a later epoch than the records do, writes that fork and
+// its claim back to etcd. Until then it reports that it is ahead (IsAhead), and no other host starts the VM from older data. If
+// the VM already runs elsewhere, the copy is set aside instead (fork.go). So its writes are kept in both cases. This assumes
+// that the disks were not rolled back together with the state directory.
 
 const (
-	// historyFile is beside checkedFile, and has the history in which that was last written.
+	// historyFile is next to checkedFile. It names the cluster's history at the time when checkedFile was last written.
 	historyFile = ".history.json"
 	// leaseTime is how long the records may still list a copy that has ended with its host.
 	leaseTime = 30 * time.Second
 )
 
-// diskMemory is what one VM's disks remembered when the daemon started.
-type diskMemory struct {
+// forkOnDisk is what one VM's disks said about their last fork when the daemon started.
+type forkOnDisk struct {
 	history split.History
 	fork    string
 	claim   registry.Claim
 
-	waiting time.Time // since when the records list a copy that runs; of the controller of the replicas
+	waiting time.Time // since when the records have listed a running copy; only the controller of the replicas uses it
 }
 
 func (sg *Storage) historyPath() string {
 	return filepath.Join(sg.local.State, local.DisksDir, historyFile)
 }
 
-// Recall reads what the disks remember of forks. If their drive hangs, a copy with such a fork is only set aside.
+// Recall reads the forks that are recorded next to the disks. If the drive hangs, a lost fork is not restored, and its copy is
+// set aside instead.
 func (sg *Storage) Recall() {
 	_ = sg.local.OnDrive(func() error {
 		var h split.History
@@ -57,20 +63,23 @@ func (sg *Storage) Recall() {
 				continue
 			}
 			if files := sg.diskFiles(vm); len(files.Claims) > 0 && !files.Incomplete {
-				sg.recalled.Store(vm, &diskMemory{history: h, fork: fork, claim: files.Claims[0]})
+				sg.recalled.Store(vm, &forkOnDisk{history: h, fork: fork, claim: files.Claims[0]})
 			}
 		}
 		return nil
 	})
 }
 
-// lostFork returns nil unless this host's disks of a VM have gone on in a fork that some records have lost.
-func (sg *Storage) lostFork(s *registry.Snapshot, vm string) *diskMemory {
+// lostFork returns the fork in which this host's disks of a VM have continued, if the records lack that fork. Otherwise it returns nil.
+func (sg *Storage) lostFork(s *registry.Snapshot, vm string) *forkOnDisk {
 	found, _ := sg.recalled.Load(vm)
-	m, _ := found.(*diskMemory)
+	m, _ := found.(*forkOnDisk)
 	v, _ := s.VM(vm)
-	if h := keyring.HistoryOf(s); m == nil || len(specs.ReplicatedDisks(v.Spec)) == 0 || s.HasFork(v, m.fork) ||
-		m.claim.Epoch <= s.Claims[vm].Epoch || m.history.Cluster != h.Cluster || m.history.Compare(h) < 0 {
+	if m == nil || len(specs.ReplicatedDisks(v.Spec)) == 0 || s.HasFork(v, m.fork) {
+		return nil
+	}
+	h := keyring.HistoryOf(s)
+	if m.claim.Epoch <= s.Claims[vm].Epoch || m.history.Cluster != h.Cluster || m.history.Compare(h) < 0 {
 		return nil
 	}
 	return m
@@ -91,7 +100,7 @@ func (sg *Storage) MarkForeign() error {
 	})
 }
 
-// IsAhead reports whether this host is about to put a VM's fork back, so that no other host may start the VM.
+// IsAhead reports whether this host is about to write a VM's lost fork back to the records. No other host may start the VM meanwhile.
 func (sg *Storage) IsAhead(vm string) bool { return sg.lostFork(sg.records.Last(), vm) != nil }
 
 // restoreFork makes this host's disks the VM's current ones again. It reports whether CheckForks has to wait for that.

@@ -27,7 +27,7 @@ import (
 // host writes the new address into the VM's record. Only then is the old disk released (package replica, move.go). After a
 // restart of that daemon or a failover, the daemon of the current primary continues.
 
-// diskMoving is the work of the task that follows such a move.
+// diskMoving is the work of the task that follows the move of a disk.
 type diskMoving struct {
 	drives *Drives
 
@@ -57,7 +57,7 @@ func (dr *Drives) Move(ctx context.Context, name string, q client.DiskMoveReques
 	return struct{}{}, err
 }
 
-// CancelMove cancels that. A move that an older daemon has begun has no task.
+// CancelMove cancels the move of a disk. A move that an older daemon has begun has no task, so its primary is asked directly.
 func (dr *Drives) CancelMove(ctx context.Context, name string) (struct{}, error) {
 	if found, err := dr.filler.tasks.CancelOf(ctx, name, client.TaskDiskMove); found || err != nil {
 		return struct{}{}, err
@@ -95,8 +95,11 @@ func (w *diskMoving) accept(ctx context.Context, r *tasks.Run) error {
 	}
 	if site.IsReplicated(w.To) {
 		err = w.makeTarget(ctx, r, s, p.Peer.Name)
-	} else if err = stores.Acquire(ctx, s, w.VM, client.Disk(w.To)); err == nil {
-		err = w.claimInStore(ctx, r, s)
+	} else {
+		err = stores.Acquire(ctx, s, w.VM, client.Disk(w.To))
+		if err == nil {
+			err = w.claimInStore(ctx, r, s)
+		}
 	}
 	if err == nil {
 		asked := client.Event{Text: fmt.Sprintf("move disk %d %s", w.Slot, w.To), Cause: records.CauseNewBackup}
@@ -120,7 +123,7 @@ func (w *diskMoving) claimInStore(ctx context.Context, r *tasks.Run, s *registry
 	return r.Claim(ctx, registry.Need{Stores: map[string]uint64{w.To: growth(ctx, w.To, w.drives.filler.dataOn(ctx, s, v, w.Slot))}})
 }
 
-// makeTarget makes the replicated disk that a shared one is converted to, on the primary's host.
+// makeTarget creates, on the primary's host, the replicated disk that a shared disk is converted to.
 func (w *diskMoving) makeTarget(ctx context.Context, r *tasks.Run, s *registry.Snapshot, host string) error {
 	v, _ := s.VM(w.VM)
 	if _, err := specs.DiskIn(v, w.Slot); err != nil {
@@ -142,9 +145,11 @@ func (w *diskMoving) dropTarget(ctx context.Context, c *etcd.Client, s *registry
 	return Discard(ctx, c, s, w.To)
 }
 
-// look returns the move as the primary has it, and whether the VM's record names the new disk. It fails while nobody can tell.
-func (w *diskMoving) look(ctx context.Context) (m client.DiskMove, moved bool, err error) {
-	told, unknown := w.drives.relay.DiskMove(ctx, w.VM) // first, so that a move that has ended shows in the record
+// poll returns the primary's report on the move, and whether the VM's record names the new disk. It fails while the state of the
+// move is unknown.
+func (w *diskMoving) poll(ctx context.Context) (m client.DiskMove, moved bool, err error) {
+	// The primary is asked first. If it says that the move has ended, the record that is read next shows the result.
+	reported, askErr := w.drives.relay.DiskMove(ctx, w.VM)
 	_, s, err := w.drives.records.Load(ctx)
 	if err != nil {
 		return m, false, err
@@ -152,9 +157,9 @@ func (w *diskMoving) look(ctx context.Context) (m client.DiskMove, moved bool, e
 	v, _ := s.VM(w.VM)
 	disk, _ := specs.DiskIn(v, w.Slot)
 	switch {
-	case unknown == nil && told.Slot == w.Slot && told.To == w.To:
-		m = *told
-	case unknown == nil || client.Missing(unknown):
+	case askErr == nil && reported.Slot == w.Slot && reported.To == w.To:
+		m = *reported
+	case askErr == nil || client.Missing(askErr):
 		m.Error = "the primary was lost during the copy; try again"
 	case observe.HasEnded(s, v, "", ""):
 		m.Error = "the VM has stopped"
@@ -172,7 +177,7 @@ func (w *diskMoving) Phases() []tasks.Phase {
 
 func (w *diskMoving) follow(ctx context.Context, r *tasks.Run) error {
 	return tasks.Poll(ctx, func() (bool, error) {
-		switch m, moved, err := w.look(ctx); {
+		switch m, moved, err := w.poll(ctx); {
 		case err != nil:
 		case m.Phase != "":
 			r.Progress(client.Progress{Done: m.Copied, Total: m.Size})
@@ -186,18 +191,18 @@ func (w *diskMoving) follow(ctx context.Context, r *tasks.Run) error {
 }
 
 func (w *diskMoving) Undo(ctx context.Context, _ *tasks.Run) error {
-	switch m, moved, err := w.look(ctx); {
+	switch m, moved, err := w.poll(ctx); {
 	case moved:
 		return tasks.ErrTooLate
 	case err != nil:
 		return err
 	case m.Phase != "":
-		_, _, _ = w.drives.relay.Send(ctx, w.VM, control.CancelMove{}) // the next look shows whether it came in time
+		_, _, _ = w.drives.relay.Send(ctx, w.VM, control.CancelMove{}) // The next poll shows whether the order came in time.
 		return errMoving
 	}
 	c, s, v, err := w.drives.records.LoadVM(ctx, w.VM)
 	if client.Missing(err) || v.Deleted {
-		return nil // the disk may have become the VM's just before
+		return nil // The move may have finished just before the VM was deleted, so the target may hold its data.
 	}
 	if err != nil {
 		return err

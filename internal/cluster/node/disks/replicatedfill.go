@@ -25,7 +25,7 @@ import (
 // Replicated disks get their first contents on one host, which takes an epoch of the VM for that
 // (fillwriter.go) and so has the only current copy. The second copy comes with the first backup.
 
-// writeReplicated makes this host's copy of an empty disk.
+// writeReplicated creates this host's copy of a new, empty replicated disk.
 func (sg *Storage) writeReplicated(vm, address string, size uint64) error {
 	path := sg.temporaryPath()
 	defer os.Remove(path)
@@ -35,19 +35,20 @@ func (sg *Storage) writeReplicated(vm, address string, size uint64) error {
 	return sg.local.DiskDir(vm).Install(path, address)
 }
 
-// temporaryPath names a file that RemoveUnfinished deletes after a crash.
+// temporaryPath returns a new file name. RemoveUnfinished deletes such files after a crash.
 func (sg *Storage) temporaryPath() string {
 	return filepath.Join(sg.local.State, local.DisksDir, local.FillingPrefix+rand.Text())
 }
 
-// installLink makes a file the copy of a disk. The file keeps its old name too, so that this can be repeated.
+// installLink makes a file this host's copy of a disk. The file keeps its old name too, so that the step can be repeated.
 func (sg *Storage) installLink(file, vm, address string) (err error) {
 	link := sg.temporaryPath()
 	defer os.Remove(link)
 	if err := cmp.Or(sg.local.MakeDiskDir(vm), os.Link(file, link)); err != nil {
 		return err
 	}
-	sg.table.Exclusively(func() { err = sg.local.DiskDir(vm).Install(link, address) }) // so that a copy from an evacuated host cannot replace it
+	// The lock keeps a concurrent fetch from an evacuated host from replacing the file (installDisks).
+	sg.table.Exclusively(func() { err = sg.local.DiskDir(vm).Install(link, address) })
 	return err
 }
 
@@ -75,7 +76,7 @@ func (sg *Storage) fillFile(path string, size uint64, fill func(world.Disk, <-ch
 	return sg.finishFile(d, fill(d, woken))
 }
 
-// finishFile closes a disk, and explains the error of writing it.
+// finishFile closes a disk. If writing has failed with err, it returns the disk's more exact description of the fault.
 func (sg *Storage) finishFile(d *filedisk.Disk, err error) error {
 	if err != nil && d.Fault() != "" {
 		err = fmt.Errorf("writing the disk on %s failed: %s", sg.records.Self(), d.Fault())
@@ -118,7 +119,7 @@ func (fl *Filler) canFillHere(s *registry.Snapshot, v client.VM, f Filling) (cur
 	return current, nil
 }
 
-// finishReplicated makes the new disks that stay empty, and marks this host's copies as current.
+// finishReplicated links the adopted disks, creates the new disks that stay empty, and marks this host's copies as current.
 func (fl *Filler) finishReplicated(v client.VM, f Filling, cl registry.Claim) error {
 	if len(specs.ReplicatedDisks(v.Spec)) == 0 {
 		return nil

@@ -23,13 +23,13 @@ import (
 	"tandem/internal/host/site"
 )
 
-// DiskJob is work on replicated disks that one certain host must do, in this order.
+// DiskJob is work on replicated disks that a particular host must do. The steps run in the order of the fields.
 type DiskJob struct {
-	Create string `json:"create,omitempty"` // make an empty disk with this address
-	Bytes  uint64 `json:"bytes,omitempty"`  // and this size
+	Create string `json:"create,omitempty"` // the address of an empty disk to create
+	Bytes  uint64 `json:"bytes,omitempty"`  // the size of that disk
 	// Adopt makes the host's copies the only current ones, by taking an epoch of a VM that is off.
 	Adopt bool `json:"adopt,omitempty"`
-	// Snapshot is the number of a snapshot to begin of a VM that is off.
+	// Snapshot is the number of a snapshot to take of the VM, which is off.
 	Snapshot uint64 `json:"snapshot,omitempty"`
 }
 
@@ -62,7 +62,7 @@ func (fl *Filler) diskJobHere(ctx context.Context, vm string, job DiskJob) error
 	if p, err := fl.table.PrimaryHere(vm); err == nil && !p.DiskDir {
 		return api.Refuse("the primary of %s was started by an older tandem, which does not support replicated disks: move it with tandem migrate, then try again", vm)
 	}
-	// A pending attachment may find its disk made already: here before a restart, or on another host before a failover.
+	// The disk of a pending attachment may exist already: on this host from before a restart, or on another host from before a failover.
 	pending, _ := v.PendingChange()
 	again := pending.New && pending.Disk.Address() == job.Create
 	if _, here := fl.storage.diskFiles(vm).Disks[job.Create]; job.Create != "" && !(again && here) {
@@ -134,7 +134,7 @@ func (dr *Drives) StartStale(ctx context.Context, name string, q client.StaleSta
 	return client.StaleStart{Loss: loss}, err
 }
 
-// staleStartable says why a VM can't be started from a host's stale copies.
+// staleStartable returns the reason why a VM can't be started from a host's stale copies, or nil.
 func staleStartable(s *registry.Snapshot, v client.VM, host string) error {
 	disks := specs.ReplicatedDisks(v.Spec)
 	_, known := s.Node(host)

@@ -40,8 +40,8 @@ func (fl *Filler) planRestore(v client.VM, f *Filling) error {
 	return f.matchDisks(v, sizes, had)
 }
 
-// matchDisks is planRestore for a snapshot with disks of some sizes, by slot. had lists the disks
-// in the snapshot's definition, if it has one.
+// matchDisks does the work of planRestore. sizes has the sizes of the snapshot's disks, by slot. had lists the disks in the
+// snapshot's definition, and is nil if the snapshot has none.
 func (f *Filling) matchDisks(v client.VM, sizes map[int]uint64, had []client.Disk) error {
 	now := slotsNow(v, snapshot.Time(f.Snapshot), had)
 	allowed, taken := f.Slots, map[int]bool{}
@@ -53,8 +53,9 @@ func (f *Filling) matchDisks(v client.VM, sizes map[int]uint64, had []client.Dis
 	f.Slots, f.from = nil, map[int]int{}
 	for _, from := range slices.Sorted(maps.Keys(sizes)) {
 		to, found := now[from]
+		movedOrSkipped := found && to != from || !found && f.OtherDisks == client.KeepOtherDisks
 		switch {
-		case f.Resume && (found && to != from || !found && f.OtherDisks == client.KeepOtherDisks):
+		case f.Resume && movedOrSkipped:
 			return api.Refuse("drive %d of %s no longer holds the disk that the snapshot's programs were using: leave out --resume", from, v.Name)
 		case found:
 		case f.OtherDisks == client.KeepOtherDisks:
@@ -77,8 +78,8 @@ func (f *Filling) matchDisks(v client.VM, sizes map[int]uint64, had []client.Dis
 	return nil
 }
 
-// slotsNow maps the slots that a VM's disks had in a snapshot to the slots that they have now. The
-// VM's history knows of moves, and the snapshot's definition exposes what an older daemon has changed.
+// slotsNow maps the slots that a VM's disks had in a snapshot to the slots that they have now. The VM's history of its drives
+// records moved disks. The snapshot's definition also reveals changes by an older daemon, which keeps no such history.
 func slotsNow(v client.VM, taken time.Time, had []client.Disk) map[int]int {
 	byHistory, byAddress := map[int]int{}, map[int]int{}
 	for slot, disk := range v.Spec.Disks {
@@ -110,8 +111,8 @@ func InSameDrives(v client.VM, then time.Time, had []client.Disk) bool {
 	return slices.EqualFunc(v.Spec.Disks, had, func(a, b client.Disk) bool { return a.IsEmpty() == b.IsEmpty() })
 }
 
-// diskIsGone refuses a snapshot whose disk in a slot is not attached. If that drive is taken, it
-// holds another of the snapshot's disks.
+// diskIsGone returns the error for a snapshot whose disk in a slot is no longer attached. taken says that the drive now holds
+// another of the snapshot's disks.
 func diskIsGone(v client.VM, slot int, had []client.Disk, taken bool) error {
 	name := fmt.Sprintf("disk %d", slot)
 	if slot < len(had) && had[slot].Address() != v.Spec.Disks[slot].Address() {

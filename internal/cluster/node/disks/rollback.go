@@ -18,8 +18,8 @@ import (
 	"tandem/internal/host/snapshot"
 )
 
-// RestoreSnapshot fills a VM's disks from a snapshot, on the host that has it. The VM boots from
-// them, as after a power cut, or goes on from the snapshot's machine, which starts on that host.
+// RestoreSnapshot fills a VM's disks from a snapshot, on a host that has the snapshot. The VM then boots as after a power cut,
+// or resumes on that host from the snapshot's memory.
 func (fl *Filler) RestoreSnapshot(ctx context.Context, vm, name string, q client.RestoreSnapshotRequest) (client.VM, error) {
 	w := fl.NewFill()
 	host, err := w.PlanRestore(ctx, vm, name, q)
@@ -32,7 +32,8 @@ func (fl *Filler) RestoreSnapshot(ctx context.Context, vm, name string, q client
 	return w.VM, err
 }
 
-// CheckRestorable refuses a VM whose disks must not be replaced. Tasks that fill them keep others out by their locks.
+// CheckRestorable refuses a VM whose disks must not be replaced. It ignores other tasks that fill the disks, because their
+// locks exclude a restore.
 func CheckRestorable(s *registry.Snapshot, v client.VM) error {
 	f, shared := s.Filling(v), slices.IndexFunc(v.Spec.Disks, vmspec.SharesDisk)
 	switch change, pending := v.PendingChange(); {
@@ -48,7 +49,7 @@ func CheckRestorable(s *registry.Snapshot, v client.VM) error {
 	return observe.CheckDeletable(v)
 }
 
-// CheckOtherDisks refuses a choice that does not exist.
+// CheckOtherDisks refuses an invalid value of --other-disks.
 func CheckOtherDisks(choice client.OtherDisks) error {
 	if !slices.Contains([]client.OtherDisks{"", client.KeepOtherDisks, client.OverwriteOtherDisks}, choice) {
 		return api.Refuse("--other-disks %.20q: choose keep or overwrite", choice)
@@ -88,7 +89,7 @@ func (w *Fill) PlanRestore(ctx context.Context, vm, name string, q client.Restor
 	return host, ctx.Err()
 }
 
-// resumable refuses a snapshot without a machine.
+// resumable refuses a snapshot that has only disks, and no memory.
 func resumable(path string) error {
 	m, err := snapshot.Open(path)
 	if err != nil {
@@ -97,9 +98,8 @@ func resumable(path string) error {
 	return m.Close()
 }
 
-// restoreHost chooses the host that restores a snapshot. For a VM with replicated disks that is one
-// with current copies, because disks that the snapshot lacks must be current too. It fetches the
-// snapshot first if necessary.
+// restoreHost chooses the host that restores a snapshot. For a VM with replicated disks it prefers a host with current copies,
+// because the disks that the snapshot lacks must be current too. That host fetches the snapshot first if necessary.
 func (fl *Filler) restoreHost(ctx context.Context, s *registry.Snapshot, v client.VM, at client.SnapshotInfo) string {
 	current := observe.CurrentHosts(s, v)
 	if i := slices.IndexFunc(current, func(host string) bool { return slices.Contains(at.Hosts, host) }); i >= 0 {

@@ -15,8 +15,8 @@ import (
 	"tandem/internal/host/snapshot"
 )
 
-// CloneRunning is Begin for the clone of a running VM. It takes a temporary snapshot, so that all disks are from one moment.
-// The snapshot's mark keeps hosts from copying it, and has them remove it once the clone's filling has ended in any way.
+// CloneRunning is like Begin, for the clone of a running VM. It takes a temporary snapshot, so that all disks are from one moment.
+// The snapshot's mark keeps hosts from copying the snapshot, and has them remove it when the clone has succeeded or failed.
 func (fl *Filler) CloneRunning(ctx context.Context, v, old client.VM, f Filling, enter func(context.Context) error) error {
 	number := uint64(time.Now().UnixMilli())
 	f.Snapshot, f.Drop = snapshot.Name(number), true
@@ -29,7 +29,8 @@ func (fl *Filler) CloneRunning(ctx context.Context, v, old client.VM, f Filling,
 		need, size := fl.snapshotNeed(ctx, s, old), uint64(0)
 		need.Stores = map[string]uint64{}
 		for _, slot := range f.Slots {
-			if size += v.Spec.Sizes[slot]; vmspec.IsReplicated(v.Spec.Disks[slot]) {
+			size += v.Spec.Sizes[slot]
+			if vmspec.IsReplicated(v.Spec.Disks[slot]) {
 				need.Disks += fl.dataOn(ctx, s, old, slot)
 			} else if disk := v.Spec.Disks[slot].Address(); nbd.IsURL(disk) {
 				need.Stores[disk] = fl.dataOn(ctx, s, old, slot)

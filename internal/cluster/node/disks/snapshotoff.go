@@ -22,10 +22,11 @@ import (
 func (fl *Filler) snapshotOff(ctx context.Context, r *tasks.Run, vm string, number, epoch uint64) error {
 	dir, name := fl.local.SnapshotsOf(vm), snapshot.Name(number)
 	_, s, v, err := fl.records.LoadVM(ctx, vm)
-	if err = cmp.Or(err, fl.local.MakeSnapshotDir(vm)); err != nil || slices.Contains(snapshot.Names(dir), name) {
+	err = cmp.Or(err, fl.local.MakeSnapshotDir(vm))
+	if err != nil || slices.Contains(snapshot.Names(dir), name) {
 		return err
 	}
-	_ = snapshot.Delete(dir, name) // if a part of that attempt stays, KeepDisks says so
+	_ = snapshot.Delete(dir, name) // If files of an earlier attempt remain, KeepDisks reports that.
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	fl.local.Go(func() { local.Every(ctx, local.Tick, func() { r.Progress(snapshot.ProgressOf(dir, name)) }) })

@@ -26,7 +26,7 @@ type snapshotting struct {
 	Number uint64 `json:"number"`
 	OffOn  string `json:"off_on,omitempty"` // the host that copies the disks, if the VM is off
 	Epoch  uint64 `json:"epoch"`
-	Failed bool   `json:"failed,omitempty"` // whoever took it has given up, and removed its files
+	Failed bool   `json:"failed,omitempty"` // the replica or daemon that took the snapshot has given up, and removed its files
 }
 
 // TakeSnapshot begins a snapshot of a VM, whether it runs or not.
@@ -43,7 +43,7 @@ func (fl *Filler) TakeSnapshot(ctx context.Context, name string) (client.Snapsho
 	return client.SnapshotBegun{Name: snapshot.Name(number)}, nil
 }
 
-// TakeScheduled takes the snapshot with a number, and waits until it is whole.
+// TakeScheduled takes the snapshot with the given number, and waits until it is complete.
 func (fl *Filler) TakeScheduled(ctx context.Context, name string, number uint64) error {
 	return fl.tasks.Do(ctx, fl.snapshotRequest(name, number))
 }
@@ -82,14 +82,14 @@ func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 	return r.Claim(ctx, need)
 }
 
-// memoryShare is by how much a guest's memory is expected to shrink in a snapshot. The task is given up if that does not fit.
-const memoryShare = 4
+// memoryCompression is the factor by which a guest's memory is expected to shrink in a snapshot. A task is refused if even that does not fit.
+const memoryCompression = 4
 
 // snapshotNeed estimates the space for a snapshot, on the host of the copy that will take it.
 func (fl *Filler) snapshotNeed(ctx context.Context, s *registry.Snapshot, v client.VM) registry.Need {
 	in, need := observe.InstanceOf(s, v), registry.Need{Host: fl.records.Self()}
 	if in.Primary.State == cluster.Running {
-		need.Host, need.Snapshots = in.Primary.Host, uint64(in.Size.Memory)/memoryShare
+		need.Host, need.Snapshots = in.Primary.Host, uint64(in.Size.Memory)/memoryCompression
 	}
 	if in.Backup.State == cluster.Protected {
 		need.Host = in.Backup.Host
@@ -119,7 +119,8 @@ func (w *snapshotting) take(ctx context.Context, r *tasks.Run) (err error) {
 		return err
 	}
 	at, err := w.filler.catalog.AwaitSnapshot(ctx, w.VM, snapshot.Name(w.Number), r.Progress)
-	if w.Failed = at.State == client.SnapshotFailed; err == nil {
+	w.Failed = at.State == client.SnapshotFailed
+	if err == nil {
 		r.SetResult(at)
 	}
 	return err

@@ -2,11 +2,27 @@
 
 // Package disks keeps this host's copies of replicated disks, and does what operators ask of a VM's disks.
 //
-// A replicated disk is a sparse file on each host that has run a copy of its VM. One rule says
-// which files count: a host's copies are current if the mark beside them names the VM's claim
-// (package site). Every host reports its marks (storage.go), and a VM starts only where they are
-// current. A backup may be placed on any host with enough space, because its primary
-// resynchronizes it.
+// A replicated disk is a sparse file on each host that has run a copy of its VM. A backup may be placed on any host with enough
+// space, because its primary resynchronizes the disks.
+//
+// # Why a VM never starts from old data
+//
+// The rule: a host's copies are current only if the mark next to them names the VM's newest claim (package site). Every host
+// reports its marks (storage.go), and a VM starts only where the copies are current. That is enough because a copy is left behind
+// only by a new claim, which its mark does not name: a primary claims an epoch before it continues without that copy, and so does
+// a restore (fillwriter.go).
+//
+// The rule assumes that neither the disks nor the records go back in time. There is a guard for each case in which they do:
+//
+//   - A host whose disks are older than it has reported before marks them as stale (markRolledBackStale).
+//   - If a VM continues from data that may be old, the copies that may be newer are set aside (fork.go).
+//   - If the records have lost such a fork, the host whose disks show it writes it back (lostfork.go).
+//
+// # Why no needed copy is deleted
+//
+// A host deletes a copy only for a reason that whyUnneeded lists, and never while its replica has the file open. Either an operator
+// has asked for it and no VM keeps the disk, or the copy is the target of an abandoned move, or it is a stale copy that cannot
+// be newer than the current copies on at least two running hosts.
 package disks
 
 import (
@@ -42,9 +58,9 @@ type Storage struct {
 	transfer *snapshots.Transfer
 	tasks    *tasks.Runner
 
-	recalled sync.Map // by VM: a *diskMemory
+	recalled sync.Map // by VM: a *forkOnDisk
 
-	// Of the controller of the replicas.
+	// Only the controller of the replicas uses these fields.
 	storage  registry.Storage // of this host, as it was last scanned
 	measured time.Time
 }
@@ -64,7 +80,7 @@ func (sg *Storage) RemoveUnfinished() {
 	}
 }
 
-// markCurrent notes that this host's copies are current if a claim is won.
+// markCurrent writes the mark which says that this host's copies are current as long as c is the VM's claim.
 func (sg *Storage) markCurrent(vm string, c world.DiskClaim) error {
 	dir := sg.local.DiskDir(vm)
 	if err := dir.MarkCurrent(vm, c); err != nil {
@@ -73,7 +89,7 @@ func (sg *Storage) markCurrent(vm string, c world.DiskClaim) error {
 	return sg.local.Account.GiveOne(dir.MarkFile())
 }
 
-// ScanStorage scans this host's disks, and reports whether more than their progress has changed.
+// ScanStorage scans this host's disks, and reports whether anything has changed apart from their write counters.
 func (sg *Storage) ScanStorage(now time.Time) (changed bool) {
 	if sg.records.Settings().Witness {
 		return false
@@ -85,7 +101,8 @@ func (sg *Storage) ScanStorage(now time.Time) (changed bool) {
 	return sg.takeScan(st, now)
 }
 
-// takeScan decides how much of a scan is worth a write to etcd. All servers write in the same moment.
+// takeScan decides how much of a scan is worth a write to etcd. Its periods follow the wall clock, so that all servers write at
+// the same moment.
 func (sg *Storage) takeScan(st registry.Storage, now time.Time) (changed bool) {
 	entered := func(period time.Duration) bool { return !now.Truncate(period).Equal(sg.measured.Truncate(period)) }
 	same := sameDisks(st, sg.storage)
@@ -95,7 +112,7 @@ func (sg *Storage) takeScan(st registry.Storage, now time.Time) (changed bool) {
 	progress := st.ProgressSince(sg.storage)
 	advanced := sg.storage.With(progress)
 	if same && nearlySame(st, advanced) && !entered(time.Hour) {
-		if len(progress) > 0 { // it is the only evidence of a rollback after a power cut, so it can't wait
+		if len(progress) > 0 { // After a power cut, the write counters are the only evidence of a rollback, so they can't wait.
 			sg.storage, sg.measured = advanced, now
 		}
 		return false
@@ -158,8 +175,8 @@ func (sg *Storage) diskFiles(vm string) registry.DiskFiles {
 		}
 	}
 	if mark, err := dir.Mark(); err == nil {
-		doubted := dir.DoubtedMark()
-		files.Incomplete, files.Claims, files.Doubted = mark.Copy || doubted.Copy, claimsOf(mark), claimsOf(doubted)
+		suspended := dir.DoubtedMark()
+		files.Incomplete, files.Claims, files.Doubted = mark.Copy || suspended.Copy, claimsOf(mark), claimsOf(suspended)
 	}
 	return files
 }
@@ -171,8 +188,8 @@ func claimsOf(mark world.DiskMark) (list []registry.Claim) {
 	return list
 }
 
-// nearlySame reports whether two reports differ at most by a hundredth of the space that is used or free.
-// Any log file on the same drive changes that all the time.
+// nearlySame reports whether two reports differ by at most 1% in the space that is used or free. Such small differences are
+// ignored, because any log file on the same drive causes them all the time.
 func nearlySame(a, b registry.Storage) bool {
 	near := func(x, y uint64) bool { return max(x, y)-min(x, y) <= x/100 }
 	return a.Size == b.Size && near(a.Free, b.Free) && maps.EqualFunc(a.VMs, b.VMs, func(x, y registry.DiskFiles) bool {
@@ -192,12 +209,13 @@ func sameDisks(a, b registry.Storage) bool {
 	})
 }
 
-// ReportStorage tells etcd what the last scan found. This host plans by the scan in any case.
+// ReportStorage writes the result of the last scan to etcd. It also puts that result into s, so that this host plans by it even
+// if the write fails.
 func (sg *Storage) ReportStorage(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 	if sg.measured.IsZero() {
 		return // the drive has not answered yet
 	}
-	if !sg.disownRolledBack(ctx, c, s) {
+	if !sg.markRolledBackStale(ctx, c, s) {
 		s.Storage[sg.records.Self()] = sg.storage // the earlier report stays in etcd, as evidence for the next turn
 		return
 	}
@@ -207,9 +225,9 @@ func (sg *Storage) ReportStorage(ctx context.Context, c *etcd.Client, s *registr
 	}
 }
 
-// disownRolledBack marks the copies as stale that are older than this host has reported them to be. Their mark
-// was rolled back with them, and may still name the newest claim. It reports false if a mark could not be written.
-func (sg *Storage) disownRolledBack(ctx context.Context, c *etcd.Client, s *registry.Snapshot) (done bool) {
+// markRolledBackStale marks this host's copies as stale if they are older than the host has reported before. Their mark was rolled
+// back with them, and may still name the newest claim. It returns false if a mark could not be written.
+func (sg *Storage) markRolledBackStale(ctx context.Context, c *etcd.Client, s *registry.Snapshot) (done bool) {
 	done = true
 	for vm, files := range sg.storage.VMs {
 		reported := s.Storage[sg.records.Self()].VMs[vm]
@@ -237,7 +255,7 @@ func (sg *Storage) PruneDisks(ctx context.Context, c *etcd.Client, s *registry.S
 				continue
 			}
 			if err := sg.local.OnDrive(func() error { return sg.local.DiskDir(vm).Remove(disk) }); errors.Is(err, local.ErrDriveHangs) {
-				return // a large file may take that long
+				return // Deleting a large file may take that long.
 			} else if err != nil {
 				sg.records.Complain(ctx, c, vm, "the copy of "+disk+" on "+sg.records.Self()+" can't be deleted: "+err.Error())
 				continue
@@ -247,17 +265,16 @@ func (sg *Storage) PruneDisks(ctx context.Context, c *etcd.Client, s *registry.S
 	}
 	for disk := range s.Discards {
 		if _, used := observe.UserOf(s, disk); s.Kept(disk) || !used && len(observe.HoldersOf(s, disk)) == 0 {
-			_ = c.SaveDiscard(ctx, s, disk, nil) // any host may, at any time
+			_ = c.SaveDiscard(ctx, s, disk, nil) // After a failure, any host removes the request later.
 		}
 	}
 }
 
-// whyUnneeded says why this host's copy of a disk is to be deleted; empty if it stays.
+// whyUnneeded returns the reason for deleting this host's copy of a disk, or "" if the copy must stay.
 func (sg *Storage) whyUnneeded(s *registry.Snapshot, vm, disk string) string {
 	p, runs := sg.table.ReplicaOf(vm)
 	_, discarded := s.Discards[disk]
 	v, used := observe.UserOf(s, disk)
-	current := observe.CurrentHosts(s, v)
 	target := runs && p.Status.DiskMove != nil && p.Status.DiskMove.To == disk
 	switch {
 	case target && p.Status.DiskMove.Phase != "":
@@ -266,7 +283,7 @@ func (sg *Storage) whyUnneeded(s *registry.Snapshot, vm, disk string) string {
 		return "an operator asked for it"
 	case target && !used && !s.Kept(disk) && p.Status.DiskMove.Error != "":
 		return "the move to this disk was abandoned"
-	case used && !runs && !s.MayBeNewer(v, sg.records.Self()) && !slices.Contains(current, sg.records.Self()) && len(observe.UpHosts(s, current)) > max(v.Spec.Backups, 1) && v.FT:
+	case used && !runs && isSurplus(s, v, sg.records.Self()):
 		return "two other hosts have current copies"
 	case used && !runs && leftByMove(s, v, sg.records.Self()):
 		return "the move to this host was abandoned"
@@ -274,11 +291,21 @@ func (sg *Storage) whyUnneeded(s *registry.Snapshot, vm, disk string) string {
 	return ""
 }
 
-// leftByMove reports whether a host has only the beginning of a copy, of a VM without FT that runs on where it was.
+// isSurplus reports whether a host has a stale copy of a protected VM's disks, while the hosts that are up have current copies for
+// the primary and all its backups.
+func isSurplus(s *registry.Snapshot, v client.VM, host string) bool {
+	current := observe.CurrentHosts(s, v)
+	enoughOthers := len(observe.UpHosts(s, current)) > max(v.Spec.Backups, 1)
+	return v.FT && enoughOthers && !slices.Contains(current, host) && !s.MayBeNewer(v, host)
+}
+
+// leftByMove reports whether a host's incomplete copy is left over from an abandoned migration of a VM without FT, which still
+// runs on its old host.
 func leftByMove(s *registry.Snapshot, v client.VM, host string) bool {
 	abandoned := v.Move != nil && v.Move.To == host && v.Move.Over != ""
 	runs := s.Copies[v.Name][s.Claims[v.Name].Node].Alive && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) > 0
-	return abandoned && runs && !v.FT && s.Filling(v) == nil && s.Storage[host].VMs[v.Name].Incomplete && !s.MayBeNewer(v, host)
+	worthless := s.Storage[host].VMs[v.Name].Incomplete && !s.MayBeNewer(v, host)
+	return abandoned && runs && !v.FT && s.Filling(v) == nil && worthless
 }
 
 // Discard has all hosts delete their copies of some replicated disks, once no VM uses them.

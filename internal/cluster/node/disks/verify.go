@@ -55,7 +55,7 @@ func checkVerifiable(v client.VM, rate uint64) error {
 	return nil
 }
 
-// Start begins a verification. It returns the state before that, so that the client can tell the two apart.
+// Start begins a verification. It returns the state from before, so that the client can tell the new run from the previous one.
 func (vf *Verifier) Start(ctx context.Context, name string, q client.VerifyRequest) (*client.Verification, error) {
 	_, s, v, err := vf.records.LoadVM(ctx, name)
 	if err == nil {
@@ -80,7 +80,7 @@ func (vf *Verifier) Start(ctx context.Context, name string, q client.VerifyReque
 	return before, vf.begin(ctx, v, before.Newest, o.Prefer != "", func(ctx context.Context) error { return vf.relay.Request(ctx, name, o, asked) })
 }
 
-// Stop aborts a verification. One that an older daemon has begun has no task.
+// Stop aborts a verification. A verification that an older daemon has begun has no task, so its primary is asked directly.
 func (vf *Verifier) Stop(ctx context.Context, name string) (struct{}, error) {
 	if found, err := vf.tasks.CancelOf(ctx, name, client.TaskDiskVerify); found || err != nil {
 		return struct{}{}, err
@@ -128,7 +128,8 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 			continue
 		}
 		_, waits := tasks.InTheWay(s, registry.Locks{Reads: v.Name})
-		ready := !busy && !waits && (p.Status.State == control.Protected || p.Status.State == control.Solo && !v.FT)
+		settled := p.Status.State == control.Protected || p.Status.State == control.Solo && !v.FT
+		ready := !busy && !waits && settled
 		next, due := nextVerification(s.Verification(v), plan, runOf(s, p), ready, now.UTC())
 		if reflect.DeepEqual(next, s.Verification(v)) {
 			continue
@@ -153,7 +154,8 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 func nextVerification(r registry.Verification, plan *client.Verification, run *client.VerifyRun, ready bool, now time.Time) (_ registry.Verification, due bool) {
 	every := time.Duration(plan.Every) * time.Second
 	if known := r.Newest; run != nil && (known == nil || known.Running || !known.Same(run)) {
-		if r.Newest = run; !run.Running {
+		r.Newest = run
+		if !run.Running {
 			run.Ended = now
 		}
 		if !run.Running && run.Error == "" {
@@ -162,7 +164,7 @@ func nextVerification(r registry.Verification, plan *client.Verification, run *c
 	}
 	switch {
 	case every == 0:
-	case r.Next.IsZero(), r.Next.After(now.Add(every)): // the second after a clock was set back
+	case r.Next.IsZero(), r.Next.After(now.Add(every)): // The second case arises after the clock was set back.
 		r.Next = now.Add(min(observe.VerifyAgain, every))
 	case ready && !now.Before(r.Next):
 		r.Next = now.Add(min(observe.VerifyAgain, every))
@@ -171,7 +173,7 @@ func nextVerification(r registry.Verification, plan *client.Verification, run *c
 	return r, false
 }
 
-// runOf is the newest verification of a primary, with the hosts' names for the tokens of its copies.
+// runOf returns a primary's newest verification, with host names instead of the tokens of the copies.
 func runOf(s *registry.Snapshot, p processes.Replica) *client.VerifyRun {
 	v := p.Status.Verification
 	if v == nil {

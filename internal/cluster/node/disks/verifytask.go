@@ -21,8 +21,8 @@ type verifying struct {
 	verifier *Verifier
 
 	VM     string            `json:"vm"`
-	Before *client.VerifyRun `json:"before,omitempty"` // the newest run when it began
-	Run    *client.VerifyRun `json:"run,omitempty"`    // its own, once that has been seen
+	Before *client.VerifyRun `json:"before,omitempty"` // the newest run when the task began
+	Run    *client.VerifyRun `json:"run,omitempty"`    // the task's own run, once the records show it
 	Ended  bool              `json:"ended,omitempty"`  // the primary is not doing that run any more
 }
 
