@@ -36,7 +36,7 @@ func secure(c *embed.Config, cfg ServerConfig) error {
 		return err
 	}
 	strict := certs.AllStrict(cas)
-	if strict { // an older CA has issued hosts' certificates without that name
+	if strict { // A CA from an older release has issued host certificates without this name.
 		c.PeerTLSInfo.AllowedHostnames = []string{certs.HostName}
 	}
 	c.GRPCAdditionalServerOptions = append(c.GRPCAdditionalServerOptions, grpc.ChainUnaryInterceptor(authorizeCall), grpc.ChainStreamInterceptor(authorizeStream))
@@ -73,7 +73,7 @@ func allows(ctx context.Context, request any) bool {
 	return !isVM || vmRights(vm).allow(request)
 }
 
-// vmRights are those of the VM with this name.
+// vmRights is the name of a VM. Its methods decide what that VM's certificate allows.
 type vmRights string
 
 func (vm vmRights) allow(request any) bool {

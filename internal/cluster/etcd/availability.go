@@ -27,7 +27,7 @@ func dayKey(vm string, at availability.Millis) string {
 
 func dropDays(vm string) clientv3.Op { return clientv3.OpDelete(daysKey(vm), clientv3.WithPrefix()) }
 
-// daysOf decodes records. One that is damaged is left out, so its day is unobserved until it is painted again.
+// daysOf decodes the records of days. A damaged record is left out, so its day counts as unobserved until it is written again.
 func daysOf(kvs []*mvccpb.KeyValue) (days []availability.Day) {
 	for _, kv := range kvs {
 		var d availability.Day
@@ -65,7 +65,7 @@ func (c *Client) Days(ctx context.Context, vm string, from, to availability.Mill
 	return first, daysOf(ranges[1]), nil
 }
 
-// AllDays returns a VM's whole record of outages, in parts of which each fits into a request.
+// AllDays returns a VM's whole record of outages, in parts that each fit into one request.
 func (c *Client) AllDays(ctx context.Context, vm string) (parts [][]availability.Day, _ error) {
 	for from := daysKey(vm); ; {
 		ranges, err := c.get(ctx, clientv3.OpGet(from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(daysKey(vm))), clientv3.WithLimit(daysPerRequest)))
@@ -82,7 +82,7 @@ type vmDay struct {
 	availability.Day
 }
 
-// paintTries is how often a write is tried. All servers see the same changes, and so they store them at the same time.
+// paintTries is how often a write is attempted. Conflicts are common, because all servers see the same changes and store them at the same time.
 const paintTries = 4
 
 // PaintDays adds days to the records of outages of some VMs, with as few writes as it can. It returns ErrChanged if other hosts

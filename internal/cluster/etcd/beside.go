@@ -13,27 +13,27 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// SaveFilling changes how the disks of a VM are being filled; nil: they are not.
+// SaveFilling stores the record of a create, clone or restore that is writing a VM's disks. nil deletes it.
 func (c *Client) SaveFilling(ctx context.Context, s *registry.Snapshot, vm string, f *registry.Filling) error {
 	return saveBeside(ctx, c, s, s.Fillings, "fillings/", vm, f)
 }
 
-// SaveSchedule changes when snapshots of a VM are taken; nil: never.
+// SaveSchedule stores a VM's schedule of snapshots. nil deletes it.
 func (c *Client) SaveSchedule(ctx context.Context, s *registry.Snapshot, vm string, r *registry.Schedule) error {
 	return saveBeside(ctx, c, s, s.Schedules, "schedules/", vm, r)
 }
 
-// SaveTemplate marks a VM as a template; nil: it is none.
+// SaveTemplate marks a VM as a template. nil removes the mark.
 func (c *Client) SaveTemplate(ctx context.Context, s *registry.Snapshot, vm string, t *registry.Template) error {
 	return saveBeside(ctx, c, s, s.Templates, "templates/", vm, t)
 }
 
-// SaveVerification changes when a VM's disks are verified, and what came of it.
+// SaveVerification stores when a VM's disks are verified, and the last result.
 func (c *Client) SaveVerification(ctx context.Context, s *registry.Snapshot, vm string, r *registry.Verification) error {
 	return saveBeside(ctx, c, s, s.Verifications, "verifications/", vm, r)
 }
 
-// SaveProof changes what tests have shown of a VM.
+// SaveProof stores the results of the tests of a VM.
 func (c *Client) SaveProof(ctx context.Context, s *registry.Snapshot, vm string, p *registry.Proof) error {
 	return saveBeside(ctx, c, s, s.Proofs, "proofs/", vm, p)
 }
@@ -43,22 +43,22 @@ func (c *Client) SaveCheckSecrets(ctx context.Context, s *registry.Snapshot, vm 
 	return saveBeside(ctx, c, s, s.CheckSecrets, "check-secrets/", vm, r)
 }
 
-// SaveAddressAgents changes the agents of a VM's routed addresses; nil: it has none.
+// SaveAddressAgents stores the agents of a VM's routed addresses. nil deletes them.
 func (c *Client) SaveAddressAgents(ctx context.Context, s *registry.Snapshot, vm string, r *registry.AddressAgents) error {
 	return saveBeside(ctx, c, s, s.AddressAgents, "address-agents/", vm, r)
 }
 
-// SaveArchiveCheck changes when a restore of a VM was rehearsed, and what came of it.
+// SaveArchiveCheck stores when a restore of a VM was last rehearsed, and the result.
 func (c *Client) SaveArchiveCheck(ctx context.Context, s *registry.Snapshot, vm string, r *registry.ArchiveCheck) error {
 	return saveBeside(ctx, c, s, s.ArchiveChecks, "archive-checks/", vm, r)
 }
 
-// SaveArchive changes an archive; nil: the cluster forgets it.
+// SaveArchive stores the record of an archive. nil deletes the record, but not the archive.
 func (c *Client) SaveArchive(ctx context.Context, s *registry.Snapshot, name string, a *registry.Archive) error {
 	return saveBeside(ctx, c, s, s.Archives, "archives/", name, a)
 }
 
-// AddFork records that a VM continues from data that may not be its newest. fork needs only what describes that data.
+// AddFork records that a VM continues from data that may not be its newest. The caller sets only the fields of fork that describe that data.
 func (c *Client) AddFork(ctx context.Context, s *registry.Snapshot, v client.VM, fork registry.Fork) error {
 	fork.ID, fork.Epoch, fork.Servers = rand.Text(), s.Claims[v.Name].Epoch, s.Servers()
 	return saveBeside(ctx, c, s, s.Forks, "forks/", v.Name, s.WithFork(v, fork))
@@ -71,7 +71,7 @@ func (c *Client) RestoreFork(ctx context.Context, s *registry.Snapshot, v client
 	return c.swapIf(ctx, s, []clientv3.Cmp{unchanged(key, s.Mods[key])}, root+"forks/"+v.Name, *forks, clientv3.OpPut(key, encode(toStored(cl))))
 }
 
-// SaveShutdown changes the record of a shutdown of the whole cluster; nil: there is none.
+// SaveShutdown stores the record of a shutdown of the whole cluster. nil deletes it.
 func (c *Client) SaveShutdown(ctx context.Context, s *registry.Snapshot, r *registry.Shutdown) error {
 	var record any
 	if r != nil {
@@ -89,7 +89,7 @@ func (c *Client) SaveNoted(ctx context.Context, s *registry.Snapshot, m conditio
 	return c.swap(ctx, s, root+"conditions/all", m)
 }
 
-// saveBeside replaces a record that is still as in the snapshot, and follows there.
+// saveBeside replaces a record if it is unchanged since s was read, and updates all, which is the map of s that has the record.
 func saveBeside[T any](ctx context.Context, c *Client, s *registry.Snapshot, all map[string]T, kind, vm string, v *T) error {
 	var record any
 	if v != nil {
@@ -111,7 +111,7 @@ func (c *Client) SaveOptions(ctx context.Context, s *registry.Snapshot, o client
 	return c.swap(ctx, s, root+"options/all", o)
 }
 
-// SaveFenceDevice changes the fence device of a server; nil: it has none.
+// SaveFenceDevice stores the fence device of a server. nil deletes it.
 func (c *Client) SaveFenceDevice(ctx context.Context, s *registry.Snapshot, host string, d *registry.FenceDevice) error {
 	return saveBeside(ctx, c, s, s.FenceDevices, "fence-devices/", host, d)
 }

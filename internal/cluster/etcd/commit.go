@@ -14,8 +14,8 @@ import (
 
 var errNewLeader = errors.New("etcd has a new leader")
 
-// write commits a transaction through a change of the leader. A leader that is handing over drops writes, and says so
-// only to its own clients. So a write is sent again if it has no answer although a later leader answers reads.
+// write commits a transaction even if the leader changes meanwhile. A leader that is handing over drops writes, and reports that
+// only to its own clients. So a write is sent again if it is still unanswered when a newer leader already answers reads.
 func (c *Client) write(ctx context.Context, commit func(context.Context) (*clientv3.TxnResponse, error)) (*clientv3.TxnResponse, error) {
 	for repeated := false; ; {
 		try, cancel := context.WithCancelCause(ctx)
@@ -30,7 +30,7 @@ func (c *Client) write(ctx context.Context, commit func(context.Context) (*clien
 		late.Stop()
 		cancel(nil)
 		switch {
-		case err == nil && repeated && !resp.Succeeded: // it may have failed because the first one was stored after all
+		case err == nil && repeated && !resp.Succeeded: // The outcome is unknown: the first attempt may have been committed after all.
 			return nil, context.DeadlineExceeded
 		case err == nil:
 			return resp, nil

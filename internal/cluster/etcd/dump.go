@@ -18,7 +18,7 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// Dump is the lasting records of one member, in the order in which they were written. A new etcd can be filled from it.
+// Dump holds the permanent records of one member, in the order in which they were written. A new etcd can be filled from it.
 type Dump struct {
 	Revision int64    `json:"revision"`
 	Records  []Record `json:"records"`
@@ -52,7 +52,7 @@ func (s *Server) Read(prefix string) (kvs []*mvccpb.KeyValue, revision int64) {
 	return nil, 0
 }
 
-// RevisionOf returns how far a member has come. It is 0 if the member has stopped.
+// RevisionOf returns the revision that a member has applied, or 0 if the member has stopped.
 func RevisionOf(m Embedded) int64 {
 	_, revision := m.Read(identityKey)
 	return revision
@@ -99,7 +99,7 @@ func (d *Dump) Variables(vm string) client.Variables {
 var definitions = []string{"nodes/", "vms/", "claims/", "states/", "trust/", "options/", "proofs/", "forks/", "origins/", "api-tokens/", "fence-devices/",
 	"archives/", "check-secrets/", "schedules/", "templates/", "power/", "address-agents/"}
 
-// Edition differs between two snapshots if a Dump of the first is not good enough for the second.
+// Edition identifies the state of the records in definitions. When it changes, a new Dump is needed.
 type Edition struct {
 	generation uint64
 	count      int
@@ -154,7 +154,7 @@ func (c *Client) Fill(ctx context.Context, d *Dump) error {
 	return nil
 }
 
-// leaseFor returns the lease of an API token that expires, and no lease for any other record.
+// leaseFor returns a new lease for an API token that expires, and no lease for any other record. lasts is false if the token has expired.
 func (c *Client) leaseFor(ctx context.Context, r Record) (_ clientv3.LeaseID, lasts bool, _ error) {
 	var t client.APIToken
 	if !strings.HasPrefix(r.Key, apiTokensKey) || json.Unmarshal(r.Value, &t) != nil || t.Expires.IsZero() {

@@ -10,13 +10,15 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// fence keeps a host's writes in order. A write that got no answer may still be on its way, and must not replace a later
-// one. So each write requires that the host's fence key is unchanged, and the first write after an unanswered one changes
-// that key. So does a client's first write, because an earlier daemon may have left some on their way.
+// fence keeps a host's writes in order. A write that got no answer may still be in flight, and must not replace a later one.
+//
+// The rule: each write requires that the host's fence key is unchanged, and the first write after an unanswered one changes that
+// key. So the unanswered write is either applied before the new one, or fails its comparison. A client's first write changes the
+// key too, because an earlier daemon may have left writes in flight.
 type fence struct {
-	revision   atomic.Int64 // of the key, as it was last seen
-	unanswered atomic.Int64 // writes so far
-	shutOut    atomic.Int64 // one more than those of them that can no longer be applied
+	revision   atomic.Int64 // the last known revision of the fence key
+	unanswered atomic.Int64 // the number of writes that got no answer
+	shutOut    atomic.Int64 // the value of unanswered+1 when the key was last changed; 0 before the first write
 }
 
 const fencesKey = root + "fences/"

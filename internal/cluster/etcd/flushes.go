@@ -44,7 +44,8 @@ func (s *stopwatch) add(d time.Duration) {
 	s.count, s.total = s.count+1, s.total+d
 }
 
-// Probes stands in for Flushes with an external etcd: each Probe waits for one flush there.
+// Probes replaces Flushes for an external etcd. It returns the number and the total time of the calls of Probe, each of which
+// waits for one flush.
 func (c *Client) Probes() (count uint64, seconds float64) {
 	c.probes.mu.Lock()
 	defer c.probes.mu.Unlock()

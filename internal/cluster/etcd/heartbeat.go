@@ -48,13 +48,13 @@ func (h *Heartbeat) IsStored() bool {
 	return revision != 0 && (behind || v.kvs[aliveKey(h.node)].GetModRevision() == revision)
 }
 
-func (h *Heartbeat) held() clientv3.LeaseID {
+func (h *Heartbeat) currentLease() clientv3.LeaseID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.lease
 }
 
-// note replaces a lease, unless that has happened meanwhile.
+// note replaces the lease was, unless another goroutine has already replaced it.
 func (h *Heartbeat) note(was, lease clientv3.LeaseID, revision int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -63,9 +63,9 @@ func (h *Heartbeat) note(was, lease clientv3.LeaseID, revision int64) {
 	}
 }
 
-// Renew is to be called about every second. It writes nothing to any drive.
+// Renew extends the lease, and must be called about every second. It causes no write to any drive.
 func (h *Heartbeat) Renew(ctx context.Context) error {
-	lease := h.held()
+	lease := h.currentLease()
 	if lease == 0 {
 		return nil
 	}
@@ -93,7 +93,7 @@ func (c *Client) renew(ctx context.Context, lease clientv3.LeaseID, limit time.D
 func (h *Heartbeat) Save(ctx context.Context, a registry.Alive) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	lease := h.held()
+	lease := h.currentLease()
 	if lease == 0 {
 		if _, _, err := h.c.read(ctx, nil); err != nil { // it may have been restored meanwhile
 			return err
@@ -105,7 +105,7 @@ func (h *Heartbeat) Save(ctx context.Context, a registry.Alive) error {
 		lease = granted.ID
 		h.note(0, lease, 0)
 	}
-	h.note(lease, lease, 0) // a write without an answer may have been stored
+	h.note(lease, lease, 0) // The revision is unknown from here on, because a write without an answer may have been stored.
 	resp, err := h.c.transact(ctx, []clientv3.Cmp{h.c.ours()}, []clientv3.Op{clientv3.OpPut(aliveKey(h.node), encode(a), clientv3.WithLease(lease))}, nil)
 	if err == nil {
 		h.note(lease, lease, resp.Header.Revision)

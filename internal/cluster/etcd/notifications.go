@@ -31,7 +31,8 @@ func (c *Client) EditLedger(ctx context.Context, edit func(*notify.Ledger) error
 	if err := edit(&l); err != nil {
 		return err
 	}
-	if ledger, annex = l.Split(); encode(ledger)+encode(annex) == before {
+	ledger, annex = l.Split()
+	if encode(ledger)+encode(annex) == before {
 		return nil
 	}
 	putLedger, err := c.putKeeping(ctx, notificationsKey, ledger)

@@ -25,7 +25,7 @@ func (c *Client) Outages(ctx context.Context) (registry.OutageLog, error) {
 	return log, err
 }
 
-// readRecord returns a record of the view, and the revision that wrote it. One that is missing or damaged is empty.
+// readRecord returns a record from the view, and the revision that wrote it. A missing or damaged record is returned as the zero value.
 func readRecord[T any](ctx context.Context, c *Client, key string) (record T, revision int64, err error) {
 	if err := c.confirmIfStale(ctx); err != nil {
 		return record, 0, err

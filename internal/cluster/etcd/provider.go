@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Provider runs members of etcd, and connects to them. Package etcdtest has a second one, which runs in memory.
+// Provider runs members of etcd, and connects to them. Package etcdtest has a Provider that runs in memory.
 type Provider interface {
 	Dial(Config) (*Client, error)
 	Serve(context.Context, ServerConfig) (Embedded, error)

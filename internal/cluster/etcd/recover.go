@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// What helps a member that has lost its quorum or a part of its log.
+// This file helps a member that has lost its quorum or a part of its log.
 
 // startingFile is in a member's directory from its start until it takes part. etcd reports a log
 // that it cannot use with a panic, so only the next process can learn of it.
@@ -43,8 +43,8 @@ func (s *Server) Members() (list []Member) {
 // Interrupt stops the member, so that Serve or Failed returns ErrOut.
 func (s *Server) Interrupt() { s.e.Server.HardStop() }
 
-// ChangeLeader has the leader hand over to another of some voters, if one answers, and take over again. It was chosen
-// because no failover has to wait for an election when it is lost.
+// ChangeLeader has the leader hand over to another of the voters, if one answers, and then take over again. The leadership
+// returns because that member was chosen so that its loss does not make a failover wait for an election.
 //
 // A leader remembers how much of the log each member has, and a member that has less than that, because
 // it was restored from a backup, panics at the first heartbeat. A new leader asks each member instead.

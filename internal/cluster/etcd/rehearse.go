@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// Rehearse asks etcd as a claim would, but through one member at a time, and only reads. That etcd takes writes is
-// the same for all VMs, so the daemons prove it (Client.Probe).
+// Rehearse tests that a claim could reach etcd. It only reads, and asks one member at a time. Whether etcd accepts writes is the
+// same for all VMs, so the daemons test that (Client.Probe).
 func (a *Arbiter) Rehearse() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

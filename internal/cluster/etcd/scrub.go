@@ -56,7 +56,7 @@ func scrubIfDue(dir string, strict bool) error {
 
 var errNotSealed = errors.New("this member has not caught up with the encryption of the secrets")
 
-// scrub leaves a member that can start, wherever it fails or is interrupted.
+// scrub rewrites a member's log and database. The member can still start if scrub fails or is interrupted at any point.
 func scrub(dir string) error {
 	if _, err := os.Stat(datadir.ToBackendFileName(dir)); err != nil {
 		return err

@@ -58,8 +58,8 @@ func allSecrets(record registry.SecretHolder, test func(string) bool) bool {
 // sameTrust keeps a secret from being stored with a key that a rotation has replaced meanwhile.
 func sameTrust(s *registry.Snapshot) clientv3.Cmp { return unchanged(trustKey, s.Mods[trustKey]) }
 
-// Reseal encrypts all secrets with the present key. It leaves those that open can't read as they are, because they must
-// not keep a host from being revoked.
+// Reseal encrypts all secrets with the present key. It leaves a secret unchanged if open can't decrypt it, because such a secret
+// must not keep a host from being revoked.
 func (c *Client) Reseal(ctx context.Context, s *registry.Snapshot, open func(string) (string, error)) error {
 	kvs, _, err := c.read(ctx, slices.Sorted(maps.Keys(secretHolders)))
 	if err != nil {

@@ -40,12 +40,12 @@ func (c *Client) SnapshotMarks(ctx context.Context, vm string) ([]registry.Snaps
 	return marks, nil
 }
 
-// SaveSnapshotMark writes a mark. One that was read from etcd must not have changed since.
+// SaveSnapshotMark writes a mark. If the mark was read from etcd, it must be unchanged there.
 func (c *Client) SaveSnapshotMark(ctx context.Context, m registry.SnapshotMark) error {
 	return c.changeMark(ctx, m, clientv3.OpPut(markKey(m), encode(m)))
 }
 
-// DropSnapshotMark removes a mark. One that was read from etcd must not have changed since.
+// DropSnapshotMark removes a mark. If the mark was read from etcd, it must be unchanged there.
 func (c *Client) DropSnapshotMark(ctx context.Context, m registry.SnapshotMark) error {
 	return c.changeMark(ctx, m, clientv3.OpDelete(markKey(m)))
 }

@@ -16,15 +16,14 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/schema"
 )
 
-// An etcd that is out of space answers reads and keeps leases, so all seems well: but no copy could
-// claim a VM. So hosts look for alarms as they ask whether members are there (Hearing.Full), and now
-// and then write something small as a claim does.
+// An etcd that is out of space still answers reads and renews leases, so it looks healthy, but no copy could claim a VM.
+// Therefore the hosts check for alarms when they poll the members (Hearing.Full), and regularly try a small write (Probe).
 
-// ErrFull is that etcd has raised its alarm for want of space.
+// ErrFull means that etcd has raised its alarm for lack of space.
 var ErrFull = errors.New("etcd is out of space: it answers reads, but refuses writes")
 
-// Probe goes the way of a claim, through the quota and into the log of all members, and says why that can't be done.
-// Its condition is false, so it leaves their databases alone, where a write costs many pages.
+// Probe tests whether a claim could be written. Like a claim, it passes the quota check and enters the log of all members.
+// Its condition is false, so it does not touch their databases, where a write costs many pages.
 func (c *Client) Probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -36,7 +35,7 @@ func (c *Client) Probe(ctx context.Context) error {
 	return err
 }
 
-// Full reports that a member has said that etcd is out of space.
+// Full reports whether any member has said that etcd is out of space.
 func (h *Hearing) Full() bool {
 	for _, m := range h.members {
 		if m.full {
@@ -53,16 +52,16 @@ func isFull(alarms []string) bool {
 const (
 	// roomTime bounds what MakeRoom does to one member, which does nothing else meanwhile.
 	roomTime = time.Minute
-	// enoughRoom is the part of its quota that a member may use for its alarm to be worth ending.
+	// enoughRoom is the largest fraction of its quota that a member may use for clearing its alarm to make sense.
 	enoughRoom = 0.9
 )
 
 // ErrCrowded is wrapped by the error of MakeRoom if the data that is in use fills etcd.
 var ErrCrowded = errors.New("look for keys that are not tandem's")
 
-// MakeRoom forgets all old revisions, gives the space that they had back, and ends the alarm. It is for
-// an etcd that is out of space: each member stands still for some time. Members that are down are left
-// out, and so are learners, which refuse the request. Their hosts call Server.Shrink.
+// MakeRoom compacts all old revisions, defragments the members, and clears the alarm. Use it only when etcd is out of space,
+// because each member stalls for some time. It skips members that are down, and learners, which refuse the request. The hosts
+// of those members call Server.Shrink.
 func (c *Client) MakeRoom(ctx context.Context, members []Member) error {
 	now, err := c.c.Get(ctx, identityKey)
 	if err != nil {
@@ -94,9 +93,9 @@ func (c *Client) defragment(ctx context.Context, m Member) error {
 	if _, err := c.c.Defragment(ctx, at); err != nil {
 		return err
 	}
-	is, err := c.c.Status(ctx, at)
-	if err == nil && float64(is.DbSize) > enoughRoom*float64(is.DbSizeQuota) {
-		err = fmt.Errorf("%d MiB of etcd's quota of %d MiB are in use: %w", is.DbSize>>20, is.DbSizeQuota>>20, ErrCrowded)
+	status, err := c.c.Status(ctx, at)
+	if err == nil && float64(status.DbSize) > enoughRoom*float64(status.DbSizeQuota) {
+		err = fmt.Errorf("%d MiB of etcd's quota of %d MiB are in use: %w", status.DbSize>>20, status.DbSizeQuota>>20, ErrCrowded)
 	}
 	return err
 }
@@ -126,7 +125,8 @@ func (s *Server) Shrink() error {
 	tx.LockOutsideApply()
 	tx.UnsafeCreateBucket(schema.Meta)
 	tx.Unlock()
-	if b.ForceCommit(); b.SizeInUse() > b.Size()/2 {
+	b.ForceCommit()
+	if b.SizeInUse() > b.Size()/2 {
 		return nil
 	}
 	return s.e.Server.Defragment()

@@ -19,7 +19,8 @@ const (
 	progressKey = root + "progress/"
 )
 
-// SaveStorage changes what a host reports about its replicated disks. If they have only made progress, it writes only that.
+// SaveStorage stores a host's report on its replicated disks. If only their write counters have advanced, it writes only those,
+// under progressKey.
 func (c *Client) SaveStorage(ctx context.Context, s *registry.Snapshot, host string, st *registry.Storage) error {
 	key := storageKey + host
 	var stored registry.Storage
@@ -54,8 +55,8 @@ func (c *Client) SaveDiscard(ctx context.Context, s *registry.Snapshot, disk str
 	return saveBeside(ctx, c, s, s.Discards, "discards/", disk, d)
 }
 
-// dropDiscards ends the requests to delete disks that a VM has again, in the transaction that gives
-// them to it. Such a request would otherwise take effect when the VM next lets go of the disk.
+// dropDiscards withdraws the requests to delete disks that a VM keeps again, in the transaction that returns them to the VM.
+// Such a request would otherwise take effect when the disk next leaves the VM.
 func dropDiscards(s *registry.Snapshot, v client.VM) (ops []clientv3.Op) {
 	for disk := range s.Discards {
 		if v.Keeps(disk) {

@@ -30,7 +30,7 @@ func (c *Client) Tasks(ctx context.Context) ([]registry.Task, error) {
 	return c.readTasks(ctx, "", clientv3.WithPrefix())
 }
 
-// Task returns one of them.
+// Task returns the task with an ID, whether it has ended or not.
 func (c *Client) Task(ctx context.Context, id string) (t registry.Task, found bool, err error) {
 	list, err := c.readTasks(ctx, id)
 	if len(list) == 0 {
@@ -56,13 +56,13 @@ func (c *Client) readTasks(ctx context.Context, id string, how ...clientv3.OpOpt
 	return list, nil
 }
 
-// AddTask enters a task, unless another was entered since the snapshot.
+// AddTask stores a new task, unless another task was added since s was read. So the caller's check of the locks has missed no task.
 func (c *Client) AddTask(ctx context.Context, s *registry.Snapshot, t registry.Task) error {
 	noNewer := clientv3.Compare(clientv3.CreateRevision(tasksKey), "<", s.Revision+1).WithPrefix()
 	return c.writeIf(ctx, noNewer, clientv3.OpPut(tasksKey+t.ID, encode(t)))
 }
 
-// SaveTask changes a task that is still as it was read.
+// SaveTask stores a task, unless its record has changed since it was read.
 func (c *Client) SaveTask(ctx context.Context, t registry.Task) error {
 	key := tasksKey + t.ID
 	if t.Over() {

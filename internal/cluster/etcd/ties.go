@@ -14,10 +14,17 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
+// This file lets a primary that holds the tie-breaker win a claim without etcd.
+//
+// The rule: while an epoch is reserved, etcd refuses every claim of it (ErrReserved), and only the daemon on the primary's host can
+// grant it, through a file in the TieDir. So the epoch still has at most one owner. The file is durable before the primary can
+// see it, so after a power cut the daemon still knows that the epoch was used. This assumes that nobody ends a reservation
+// while its holder may have used it, which package tiebreak argues.
+
 // ErrReserved is the answer to a claim of an epoch that is reserved.
 var ErrReserved = errors.New("the primary holds the tie-breaker, and may have continued alone")
 
-// toStored writes a reservation as a claim of the next epoch. So a release that knows no reservations takes that epoch for lost.
+// toStored encodes a reservation as a claim of the next epoch. A release that knows no reservations then concludes that it has lost that epoch.
 func toStored(c registry.Claim) registry.Claim {
 	if c.Reserved {
 		c.Epoch++
@@ -108,11 +115,12 @@ func (a *Arbiter) decide(want registry.Claim, known held) (verdict, error) {
 
 // claimInEtcd waits for the end of a reservation, which comes at once if only the primary's process has died.
 func (a *Arbiter) claimInEtcd(ctx context.Context, want registry.Claim, known held) (verdict, error) {
-	for ; ; known = (held{}) {
+	for {
 		v, err := a.askUntil(ctx, func(ctx context.Context, c *Client) (v verdict, err error) {
 			ours := want
 			ours.Node, v.guard = c.cfg.Node, c.guard
-			if v.won, v.cur, err = c.tryClaim(ctx, a.vm, ours, known); errors.Is(err, ErrReserved) {
+			v.won, v.cur, err = c.tryClaim(ctx, a.vm, ours, known)
+			if errors.Is(err, ErrReserved) {
 				return v, nil // this is an answer, so the connection stays
 			}
 			return v, err
@@ -125,5 +133,6 @@ func (a *Arbiter) claimInEtcd(ctx context.Context, want registry.Claim, known he
 			return v, ErrReserved
 		case <-time.After(reservedEvery):
 		}
+		known = held{}
 	}
 }

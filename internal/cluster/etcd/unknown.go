@@ -41,7 +41,8 @@ func treeOf(text string) (tree any) {
 	return tree
 }
 
-// restore adds to next what stored has and understood lacks. An element of a list has no name, so it keeps its fields only if it is unchanged.
+// restore copies into next the fields that stored has and understood lacks. An element of a list has no name, so it keeps its
+// unknown fields only if it is otherwise unchanged.
 func restore(stored, understood, next any) any {
 	switch next := next.(type) {
 	case map[string]any:

@@ -30,10 +30,10 @@ type view struct {
 	mu        sync.Mutex
 	kvs       map[string]*mvccpb.KeyValue // as they were at revision; nil before the first read
 	revision  int64
-	changed   int64                     // the revision by which one of them had last changed
-	notable   int64                     // the last one that may have changed more than the progress of disks
-	seen      int64                     // the highest in any of etcd's answers, such as to this client's writes
-	confirmed time.Time                 // when the last good read was sent; zero after a failure
+	changed   int64                     // the revision at which kvs last changed
+	notable   int64                     // the last revision that may have changed more than the write counters of disks
+	seen      int64                     // the highest revision in any answer from etcd, including answers to this client's writes
+	confirmed time.Time                 // when the last successful read was sent; zero after a failure
 	loaded    time.Time                 // when all records were last read; zero after a failure
 	fresh     map[string]registry.Fresh // by host
 	decoded   *registry.Snapshot        // nil after a change
@@ -44,7 +44,7 @@ type view struct {
 const (
 	// confirmedFor is how long one confirmation serves View.
 	confirmedFor = 500 * time.Millisecond
-	// reloadEvery heals a view whose etcd was restored, and had passed its revision again before anybody looked.
+	// reloadEvery repairs a view whose etcd was restored, and had passed the view's revision again before the next read.
 	reloadEvery = time.Minute
 	watchTime   = 20 * time.Millisecond
 )
@@ -108,7 +108,7 @@ func (c *Client) confirm(ctx context.Context) error {
 	v.mu.Lock()
 	before, whole := max(v.revision, v.seen), began.Sub(v.loaded) >= reloadEvery || v.notify == nil
 	v.mu.Unlock()
-	for ; ; whole = true {
+	for {
 		var wanted []string
 		if whole {
 			wanted = viewed
@@ -133,6 +133,7 @@ func (c *Client) confirm(ctx context.Context) error {
 		if done {
 			return err
 		}
+		whole = true
 	}
 }
 
@@ -156,10 +157,11 @@ func sameRecord(a, b *mvccpb.KeyValue) bool {
 	return a.GetModRevision() == b.GetModRevision() && bytes.Equal(a.GetValue(), b.GetValue())
 }
 
-// replace takes all records, unless the watch has brought later ones meanwhile. v.mu is held.
+// replace installs a complete read of the records, unless the watch has brought later ones meanwhile. v.mu is held.
 func (v *view) replace(kvs map[string]*mvccpb.KeyValue, revision int64, restored bool) {
 	if restored {
-		if v.seen = revision; v.rewatch != nil {
+		v.seen = revision
+		if v.rewatch != nil {
 			v.rewatch()
 		}
 	} else if revision < v.revision {
@@ -168,8 +170,10 @@ func (v *view) replace(kvs map[string]*mvccpb.KeyValue, revision int64, restored
 	if restored || revision > v.revision {
 		v.notable = revision
 	}
-	if v.revision = revision; restored || !maps.EqualFunc(kvs, v.kvs, sameRecord) {
-		if v.kvs, v.changed, v.decoded = kvs, revision, nil; v.notify != nil {
+	v.revision = revision
+	if restored || !maps.EqualFunc(kvs, v.kvs, sameRecord) {
+		v.kvs, v.changed, v.decoded = kvs, revision, nil
+		if v.notify != nil {
 			v.notify()
 		}
 	}
@@ -205,7 +209,7 @@ func (c *Client) Watch(ctx context.Context, changed func()) {
 	}
 }
 
-// apply takes the events of whole revisions.
+// apply updates the view from the events of the watch, which always cover whole revisions.
 func (v *view) apply(watch context.Context, events []*clientv3.Event) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -224,7 +228,8 @@ func (v *view) apply(watch context.Context, events []*clientv3.Event) {
 		case strings.HasPrefix(key, marksKey):
 			v.notify()
 		case revision > had && isUnder(key, viewed):
-			if v.kvs[key] = e.Kv; e.Type == mvccpb.DELETE {
+			v.kvs[key] = e.Kv
+			if e.Type == mvccpb.DELETE {
 				delete(v.kvs, key)
 			}
 			v.changed, v.decoded = revision, nil
@@ -239,7 +244,8 @@ func (c *Client) Refresh(host string, f registry.Fresh) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	maps.DeleteFunc(v.fresh, func(host string, _ registry.Fresh) bool { return v.kvs[aliveKey(host)] == nil })
-	if v.fresh[host] = f; v.decoded != nil {
+	v.fresh[host] = f
+	if v.decoded != nil {
 		v.decoded = v.decoded.Clone()
 		v.refresh(v.decoded)
 	}

@@ -46,7 +46,7 @@ func (c *conn) SetEndpoints(list ...string) {
 	c.s.changed.Raise()
 }
 
-// pick waits for a member that fits, and takes turns among several.
+// pick waits for a reachable member for which fits is true. It chooses among several in round-robin order.
 func (c *conn) pick(ctx context.Context, fits func(*member) bool) (picked *member, _ error) {
 	if c.s.Down.Load() {
 		return nil, context.DeadlineExceeded
@@ -54,7 +54,9 @@ func (c *conn) pick(ctx context.Context, fits func(*member) bool) (picked *membe
 	err := c.s.await(ctx, c.life, func() bool {
 		for range c.endpoints {
 			c.turn++
-			if picked = c.s.memberAt(c.endpoints[c.turn%len(c.endpoints)]); picked != nil && c.s.reaches(c.host, picked.host) && c.s.handshake(c.creds, picked.creds) && fits(picked) {
+			picked = c.s.memberAt(c.endpoints[c.turn%len(c.endpoints)])
+			reachable := picked != nil && c.s.reaches(c.host, picked.host) && c.s.handshake(c.creds, picked.creds)
+			if reachable && fits(picked) {
 				return true
 			}
 		}
@@ -71,7 +73,7 @@ func (c *conn) ask(ctx context.Context, isWrite bool, do func(*member) error) er
 	if err != nil {
 		return err
 	}
-	lost := isWrite && locked(c.s, func() bool { return m.mislays(do) })
+	lost := isWrite && locked(c.s, func() bool { return m.dropsOrDelays(do) })
 	unanswered := c.s.await(ctx, c.life, func() bool {
 		switch {
 		case !c.s.reaches(c.host, m.host):
@@ -88,9 +90,10 @@ func (c *conn) ask(ctx context.Context, isWrite bool, do func(*member) error) er
 	return cmp.Or(unanswered, err)
 }
 
-// mislays reports whether a write gets no answer. It may be applied later.
-func (m *member) mislays(write func(*member) error) (lost bool) {
-	if lost = m.s.Drops.Load() > 0; lost {
+// dropsOrDelays reports whether a write gets no answer. The write may still be applied later.
+func (m *member) dropsOrDelays(write func(*member) error) (lost bool) {
+	lost = m.s.Drops.Load() > 0
+	if lost {
 		m.s.Drops.Add(-1)
 		m.group.term++
 	}
@@ -134,7 +137,8 @@ func (m *member) describe(reply any) error {
 		return errRefused
 	}
 	if r, is := reply.(*pb.StatusResponse); is {
-		if r.RaftIndex, r.RaftAppliedIndex = uint64(m.has.revision), uint64(m.has.revision); m.follows() {
+		r.RaftIndex, r.RaftAppliedIndex = uint64(m.has.revision), uint64(m.has.revision)
+		if m.follows() {
 			r.Leader = m.group.leader.id
 		}
 	}

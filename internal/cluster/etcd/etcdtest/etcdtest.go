@@ -73,8 +73,8 @@ type process struct {
 // On returns the provider for a process on the host with an IP address. Its members and clients end with life.
 func (s *Server) On(life context.Context, host string) etcd.Provider { return process{s, life, host} }
 
-// SetLate gives the time after which a transaction is applied that was dropped, or was sent to a member without a leader.
-// By default, and for a time of 0, the first is lost and the second waits for a leader.
+// SetLate sets the delay after which a transaction is applied if it was dropped, or was sent to a member without a leader. By
+// default, and for a delay of 0, a dropped transaction is lost, and the other kind waits for a leader.
 func (s *Server) SetLate(delay func() time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,7 +104,8 @@ func (s *Server) await(ctx, life context.Context, try func() bool) error {
 			changed, stop = controller.Listen(&s.changed)
 			defer stop()
 		}
-		if s.mu.Unlock(); done {
+		s.mu.Unlock()
+		if done {
 			return nil
 		}
 		select {

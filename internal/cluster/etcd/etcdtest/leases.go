@@ -72,7 +72,8 @@ func (s *Server) extend(g *group, l lease) {
 		return
 	}
 	g.expiries[l.id] = s.after(l.life, func() {
-		if delete(g.expiries, l.id); g.leader != nil {
+		delete(g.expiries, l.id)
+		if g.leader != nil {
 			g.expire(l.id)
 		}
 	})

@@ -44,7 +44,7 @@ type member struct {
 	creds credentials
 	id    uint64
 	group *group
-	has   state // as far as it has followed
+	has   state // the group's state, as far as this member has replicated it
 	ended error
 }
 
@@ -53,7 +53,8 @@ func (st *state) index(id uint64) int {
 }
 
 func (st *state) edit(id uint64, change func(*etcd.Member)) {
-	if st.roster = slices.Clone(st.roster); st.index(id) >= 0 {
+	st.roster = slices.Clone(st.roster)
+	if st.index(id) >= 0 {
 		change(&st.roster[st.index(id)])
 	}
 }
@@ -80,7 +81,8 @@ func (p process) Serve(ctx context.Context, cfg etcd.ServerConfig) (etcd.Embedde
 	if err := m.start(); err != nil {
 		return nil, err
 	}
-	if context.AfterFunc(p.life, m.Close); cfg.Started != nil {
+	context.AfterFunc(p.life, m.Close)
+	if cfg.Started != nil {
 		cfg.Started(m)
 	}
 	err := p.s.await(ctx, p.life, func() bool {
@@ -129,7 +131,7 @@ func (m *member) start() error {
 	return os.MkdirAll(filepath.Join(m.cfg.Dir, "member", "wal"), 0o700)
 }
 
-// enter finds the newest group that awaits a member without data. One that is not told to join founds a group of its own.
+// enter puts a member without data into the newest group that expects it. A member that is not told to join founds its own group.
 func (m *member) enter() bool {
 	if len(m.s.groups) == 0 || !m.cfg.Joins && !strings.Contains(m.cfg.Members, ",") {
 		g := m.s.newGroup(state{store: store{revision: 1}}, 0)
@@ -213,7 +215,7 @@ func (m *member) hasQuorum() bool {
 	return m.votes() && margin > 0
 }
 
-// settle draws the consequences of any change. s.mu is held.
+// settle updates removals, leaders and the members' states after any change. s.mu is held.
 func (s *Server) settle() {
 	for _, m := range s.members {
 		if slices.ContainsFunc(s.members, func(o *member) bool { return m.asks(o) && o.follows() && slices.Contains(o.group.removed, m.id) }) {

@@ -26,7 +26,8 @@ func (s *store) compact() { s.log, s.compacted = nil, s.revision }
 
 func (s *store) transact(q *pb.TxnRequest) (succeeded bool, answers []*pb.ResponseOp, _ error) {
 	ops := q.Failure
-	if succeeded = !slices.ContainsFunc(q.Compare, s.fails); succeeded {
+	succeeded = !slices.ContainsFunc(q.Compare, s.fails)
+	if succeeded {
 		ops = q.Success
 	}
 	for _, op := range ops {
@@ -70,7 +71,8 @@ func (s *store) do(op *pb.RequestOp, revision int64) *pb.ResponseOp {
 
 func (s *store) read(q *pb.RangeRequest) (kvs []*mvccpb.KeyValue, count int64) {
 	kvs = s.between(q.Key, q.RangeEnd)
-	if count = int64(len(kvs)); q.CountOnly {
+	count = int64(len(kvs))
+	if q.CountOnly {
 		return nil, count
 	}
 	return slices.Clone(kvs[:min(count, cmp.Or(q.Limit, count))]), count
@@ -97,7 +99,8 @@ func (s *store) remove(kvs []*mvccpb.KeyValue, revision int64) {
 
 func (s *store) write(kind mvccpb.Event_EventType, kv *mvccpb.KeyValue) {
 	at, exists := s.find(kv.Key)
-	switch s.kvs = slices.Clone(s.kvs); {
+	s.kvs = slices.Clone(s.kvs)
+	switch {
 	case kind == mvccpb.DELETE:
 		s.kvs = slices.Delete(s.kvs, at, at+1)
 	case exists:

@@ -28,7 +28,8 @@ func (w watcher) Watch(ctx context.Context, prefix string, options ...clientv3.O
 		for err == nil {
 			var r clientv3.WatchResponse
 			err = s.await(ctx, w.c.life, func() bool {
-				switch next = cmp.Or(next, m.has.revision+1); {
+				next = cmp.Or(next, m.has.revision+1)
+				switch {
 				case !m.follows() || !s.reaches(w.c.host, m.host):
 					r.Canceled = true
 				case next <= m.has.compacted:
