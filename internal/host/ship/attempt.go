@@ -92,7 +92,7 @@ func (w *Writer) takeBase(ctx context.Context) error {
 			return err
 		}
 	}
-	todo = a.withDoubtful(todo)
+	todo = a.withSuspectBlocks(todo)
 	if err := a.builder.Compact(ctx); err != nil {
 		return err
 	}
@@ -130,8 +130,8 @@ func (w *Writer) newAttempt() *attempt {
 	return w.attempt
 }
 
-// withDoubtful adds the blocks in which the newest base may be wrong, although the guest has not written them.
-func (a *attempt) withDoubtful(todo []history.Extent) []history.Extent {
+// withSuspectBlocks adds the blocks in which the newest base may be wrong, although the guest has not written them.
+func (a *attempt) withSuspectBlocks(todo []history.Extent) []history.Extent {
 	var all history.Extents
 	all.Add(todo...)
 	all.Add(a.comparison.differ.List()...)

@@ -162,7 +162,7 @@ func (w *Writer) baseIsDue(ctx context.Context, policy Policy) (bool, error) {
 	broken := base == w.proof.replace || slices.ContainsFunc(w.chain, func(s archive.Segment) bool { return s.Run == w.Run && inFuture(s.Until) })
 	w.mu.Unlock()
 	switch b := &w.bases; {
-	case base == nil || b.parent == nil || base.Run != w.Run || lost > base.Last || base.Time < policy.Doubted || inFuture(base.Time) || broken:
+	case base == nil || b.parent == nil || base.Run != w.Run || lost > base.Last || base.Time < policy.CheckFailed || inFuture(base.Time) || broken:
 		return true, nil
 	case w.comparison.finished != base.Compared:
 		return true, nil

@@ -68,11 +68,11 @@ func (w *Writer) keepProving(ctx context.Context) {
 	p := &prover{Writer: w}
 	p.rehearsal = w.History.Metered(&p.meter).NewRehearsal()
 	var next time.Time
-	var doubted history.Millis
+	var checkFailed history.Millis
 	for sleep(ctx, 250*time.Millisecond) {
 		policy := w.VM.Policy()
-		if policy.Doubted != doubted {
-			doubted, next, p.thoroughAt = policy.Doubted, time.Time{}, time.Time{}
+		if policy.CheckFailed != checkFailed {
+			checkFailed, next, p.thoroughAt = policy.CheckFailed, time.Time{}, time.Time{}
 		}
 		w.mu.Lock()
 		base, due := w.base, w.base != w.proof.base || time.Now().After(next) && w.base != w.proof.replace

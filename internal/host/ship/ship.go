@@ -50,12 +50,12 @@ type VM interface {
 
 // Policy is what can change while a Writer runs.
 type Policy struct {
-	Revision string // changes when the definition may have
-	Pruning  archive.Pruning
-	Prune    bool
-	Doubted  history.Millis // a base from before is followed by another
-	Damaged  history.Millis // a base whose origin is earlier can't be built on
-	Compare  history.Millis // when a comparison of the newest base with the disks was last asked for, or 0
+	Revision    string // changes when the definition may have
+	Pruning     archive.Pruning
+	Prune       bool
+	CheckFailed history.Millis // when a rehearsed restore last failed, or 0; a base from before that is followed by another
+	Damaged     history.Millis // a base whose origin is earlier can't be built on
+	Compare     history.Millis // when a comparison of the newest base with the disks was last asked for, or 0
 }
 
 // Progress is how far the archive has come.

@@ -42,7 +42,7 @@ type Catalog struct {
 // NewCatalog connects a Catalog to the records.
 func NewCatalog(rc *records.Records) *Catalog { return &Catalog{records: rc} }
 
-// answerTime is how long requests to a bucket are repeated while somebody waits for an answer.
+// answerTime is how long failed requests to a bucket are retried while a user waits for the answer.
 const answerTime = 30 * time.Second
 
 // unsealed returns a clone of the records in which the secrets of the archives are decrypted, as far as this machine can.
@@ -59,7 +59,7 @@ func unsealed(rc *records.Records, s *registry.Snapshot) *registry.Snapshot {
 
 var errSealed = api.Fail(http.StatusConflict, local.ErrSealed)
 
-// open returns the archive of a record, without looking at it. asOf may be zero.
+// open returns the archive that a record describes, without accessing it. asOf may be zero.
 func open(r registry.Archive, asOf time.Time) (*archive.Archive, error) {
 	if slices.ContainsFunc([]string{r.Key, r.SecretKey, r.Proxy}, seal.IsSealed) {
 		return nil, errSealed
@@ -108,8 +108,8 @@ func checkVersioning(ctx context.Context, r registry.Archive) (warnings []string
 	return nil
 }
 
-// prepare returns the record that a request asks for, once it has been seen to work. A request without a name is for a restore,
-// which needs only to read.
+// prepare returns the record that a request asks for, after checking that the archive is accessible. A request without a name is
+// for a restore, which only needs to read.
 func prepare(ctx context.Context, s *registry.Snapshot, q client.ArchiveRequest) (r registry.Archive, name string, err error) {
 	if r, name, err = recordFor(s, q); err != nil {
 		return r, "", err
@@ -133,12 +133,12 @@ func prepare(ctx context.Context, s *registry.Snapshot, q client.ArchiveRequest)
 		err = a.Check(ctx)
 	}
 	if err == nil && (r.AppendOnly || s.Archives[name].AppendOnly) {
-		_ = a.MarkAppendOnly(ctx, r.AppendOnly) // uploads work, and a mark that can't be deleted is right
+		_ = a.MarkAppendOnly(ctx, r.AppendOnly) // Uploads work, so this can fail only to delete the mark, and then the archive is indeed append-only.
 	}
 	return r, name, err
 }
 
-// explainOpening gives its remedy to the error of a request that could not open its archive.
+// explainOpening adds a remedy to the error of a request that could not open its archive.
 func explainOpening(q client.ArchiveRequest, err error) error {
 	switch {
 	case errors.Is(err, archive.ErrWrongKey) && q.Key == "":
@@ -268,7 +268,7 @@ func (ct *Catalog) load(ctx context.Context, name string) (*etcd.Client, *regist
 	return c, s, r, err
 }
 
-// Confirm notes that an operator has the key of an archive.
+// Confirm records that an operator has saved the key of an archive.
 func (ct *Catalog) Confirm(ctx context.Context, name string, q client.ArchiveKey) (struct{}, error) {
 	c, s, r, err := ct.load(ctx, name)
 	if err != nil {
@@ -295,7 +295,7 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 	if vms := describe(s, name).VMs; len(vms) > 0 {
 		return struct{}{}, api.Failf(http.StatusConflict, "%s still writes to %s: first run tandem set %s --archive none", strings.Join(vms, ", "), name, vms[0])
 	}
-	if !r.Confirmed && seal.IsSealed(r.Key) && ct.records.Settings().Witness { // it can't see whether there is a history
+	if !r.Confirmed && seal.IsSealed(r.Key) && ct.records.Settings().Witness { // A witness can't check whether the archive has a history.
 		return struct{}{}, errSealed
 	}
 	if held, err := ct.VMs(ctx, name, nil); !r.Confirmed && err == nil && len(held) > 0 {

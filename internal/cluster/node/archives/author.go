@@ -19,8 +19,8 @@ import (
 // ownEpochs is how many of a VM's last epochs are searched for runs that an older release wrote without a record.
 const ownEpochs = 1000
 
-// authorOf describes a VM as the writer of a branch. A cluster that was restored or recovered begins new branches, because its
-// former self may still run somewhere.
+// authorOf describes a VM as the writer of a branch. A cluster that was restored or recovered begins new branches, because the
+// original cluster may still run somewhere.
 func authorOf(s *registry.Snapshot, v client.VM) archive.Author {
 	if v.Name == "" {
 		return archive.Author{}
@@ -44,7 +44,7 @@ func runOf(s *registry.Snapshot, v client.VM, epoch uint64) archive.Run {
 	return archive.Run(binary.LittleEndian.Uint64(sum[:]))
 }
 
-// noteRewind records that the VM continues from a moment, after a rewind that began at a time.
+// noteRewind records in the archive that the VM continues from the moment m. began is the time at which the rewind began.
 func (src source) noteRewind(ctx context.Context, s *registry.Snapshot, m archive.Moment, began time.Time) error {
 	v, _ := s.VM(src.vm)
 	return src.As(authorOf(s, v)).NoteRewind(archive.RetryFor(ctx, answerTime), archive.MillisOf(began), m)
@@ -53,7 +53,7 @@ func (src source) noteRewind(ctx context.Context, s *registry.Snapshot, m archiv
 // retentionOf returns the retention of the VM that wrote a base.
 func retentionOf(b *archive.Base) archive.Retention {
 	var d definition
-	_ = json.Unmarshal(b.Definition, &d) // the defaults stand in
+	_ = json.Unmarshal(b.Definition, &d) // After an error, the defaults apply.
 	settings := vmspec.ArchivingOf(d.Spec)
 	return archive.Retention{Keep: settings.Keep, Daily: settings.Daily}
 }

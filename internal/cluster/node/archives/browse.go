@@ -29,13 +29,13 @@ const (
 	browseMemory = 160 << 20
 )
 
-// browsed are the moments that are open.
+// browsed is the cache of open moments.
 type browsed struct {
 	mu      sync.Mutex
 	moments map[string]*openMoment // by browseKey
 }
 
-// openMoment is the files of a moment. The lock of browsed guards users and idle.
+// openMoment gives access to the files of a moment. browsed.mu guards users and idle.
 type openMoment struct {
 	*guestfiles.Client
 	conn  *filesConn
@@ -72,7 +72,7 @@ func (c *filesConn) ended() bool {
 	}
 }
 
-// keep remembers a moment if there is room, which it makes by ending one that nobody uses.
+// keep adds a moment to the cache if there is room. To make room, it closes a moment that nobody uses.
 func (b *browsed) keep(key string, m *openMoment) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -116,7 +116,7 @@ func (b *browsed) release(m *openMoment) {
 	}
 }
 
-// openMoment begins a task that can outlast the request.
+// openMoment begins the task that serves a moment's files. That task can outlast the request.
 func (rw *Rewinder) openMoment(ctx context.Context, vm string, query url.Values) (*openMoment, error) {
 	conn, err := rw.files(ctx, vm, query)
 	if err != nil {
@@ -217,12 +217,12 @@ func serveNames(w http.ResponseWriter, files *guestfiles.Client, dir guestfiles.
 	return nil
 }
 
-// ServeTar answers with a guest's directory as a tar. A browser shows no warnings, so the tar ends with a file that has those.
+// ServeTar answers with a guest's directory as a tar file. A browser can't show warnings, so the last file in the tar lists them.
 func (rw *Rewinder) ServeTar(w http.ResponseWriter, r *http.Request) {
 	rw.browse(w, r, false, func(files *guestfiles.Client, f guestfiles.Found) error {
 		attach(w, cmp.Or(strings.Trim(path.Base(f.Path), "/"), r.PathValue("name"))+".tar", "application/x-tar")
 		if err := files.WriteTar(f, w, r.URL.Query().Get("privileged") == "true", &guestfiles.Report{}); err != nil {
-			panic(http.ErrAbortHandler) // so that the client does not take it for a whole one
+			panic(http.ErrAbortHandler) // The client must not mistake the truncated tar for a complete one.
 		}
 		return nil
 	})

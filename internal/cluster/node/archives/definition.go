@@ -13,14 +13,14 @@ import (
 	"tandem/internal/cluster/vmspec"
 )
 
-// definition is what a base has of the VM's records.
+// definition is the part of a VM's records that is stored with each base.
 type definition struct {
 	snapshots.Definition
 	Snapshots *client.ScheduleRequest       `json:"snapshots,omitempty"`
 	Verifying *client.VerifyScheduleRequest `json:"verifying,omitempty"`
 }
 
-// definitionOf describes a VM as it runs. Nothing in that changes by itself, because each change is followed by a base.
+// definitionOf describes a VM as it runs. The result must not change with time alone, because each change causes a new base.
 func definitionOf(s *registry.Snapshot, v client.VM) definition {
 	d := definition{Definition: snapshots.Definition{FT: v.FT, Spec: vmspec.WithUUID(specs.AsItRuns(v, s.States[v.Name]))}}
 	if r := s.Schedule(v); r != nil && r.Every > 0 {

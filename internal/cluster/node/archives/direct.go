@@ -20,7 +20,7 @@ import (
 	"tandem/internal/services/archive"
 )
 
-// Direct reads an archive in a command's own process, without a cluster. Its methods are named as those of client.Client.
+// Direct reads an archive in a command's own process, without a cluster. Its methods have the same names as those of client.Client.
 type Direct struct {
 	*archive.Archive
 	name string
@@ -58,7 +58,8 @@ func (d *Direct) TimelineIn(ctx context.Context, vm string, in client.Moment, _ 
 	return d.source(vm, in).timeline(ctx, new(archive.Index), archive.Author{})
 }
 
-// VerifyArchive rehearses a restore, and returns when that is done. For the latest moment it also checks the objects of all others.
+// VerifyArchive rehearses a restore, and returns when that is done. For the latest moment, it also checks that the objects of
+// all other moments exist.
 func (d *Direct) VerifyArchive(ctx context.Context, vm string, at client.Moment) (done client.ArchiveJob, err error) {
 	err = d.replay(ctx, vm, at, time.Time{}, func(j *rewind.Job) error {
 		result, err := j.Verify(ctx)
@@ -116,7 +117,8 @@ func (d *Direct) replay(ctx context.Context, vm string, at client.Moment, until 
 	}
 	defer os.RemoveAll(dir)
 	j := &rewind.Job{History: src.History, Moment: m, Dir: dir, Progress: d.Progress, Run: runOwnReplay}
-	if err = use(j); j.Dir != dir { // the caller has chosen another one
+	err = use(j)
+	if j.Dir != dir { // The caller has chosen another directory.
 		return explain(err)
 	}
 	return explainDirect(err)

@@ -25,7 +25,7 @@ type Exported struct {
 	Snapshot string    `json:"snapshot,omitempty"` // none if the VM was off
 }
 
-// Export writes a moment into a new directory. After an error, that is gone again.
+// Export writes the files of a moment into a new directory. After an error, it removes the directory.
 func (d *Direct) Export(ctx context.Context, vm string, at client.Moment, dir string) (made Exported, err error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return made, fmt.Errorf("create %s: %w; name a new directory", dir, host.Why(err))

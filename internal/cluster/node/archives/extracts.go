@@ -26,13 +26,15 @@ func pathOf(query url.Values) (path client.GuestName, disk *int, err error) {
 	if slot, err := strconv.Atoi(query.Get("disk")); err == nil {
 		disk = &slot
 	}
-	if path = client.GuestName(query.Get("path")); path == "" || len(path) > 4096 || query.Has("disk") && disk == nil {
+	path = client.GuestName(query.Get("path"))
+	badDisk := query.Has("disk") && disk == nil
+	if path == "" || len(path) > 4096 || badDisk {
 		err = api.Refuse("give the path of a file in the guest, and if you want the number of its disk")
 	}
 	return path, disk, err
 }
 
-// ServeRecording answers with a recording of a stretch.
+// ServeRecording answers with a recording of the period between two times.
 func (rw *Rewinder) ServeRecording(w http.ResponseWriter, r *http.Request) {
 	if query := r.URL.Query(); !query.Has("time") || !query.Has("until") {
 		api.Tell(w, api.Refuse("a recording needs the times of its beginning and of its end"))
@@ -82,11 +84,11 @@ type extracting struct {
 	reading
 	request context.Context // nil after a restart of the daemon
 	do      extractor
-	copies  uint64 // of the guest's memory that it keeps in files
+	copies  uint64 // how many copies of the guest's memory the task keeps in files
 	made    atomic.Pointer[extract]
 }
 
-// extract is that output, or why there is none.
+// extract is the output file of an extracting task, or its error.
 type extract struct {
 	*os.File
 	err error
@@ -134,7 +136,8 @@ func (w *extracting) extract(ctx context.Context, r *tasks.Run) error {
 	if ctx.Err() != nil {
 		return errUnwanted
 	}
-	if w.made.Store(x); errors.As(x.err, new(rewind.GuestError)) { // those who may only view tasks learn nothing of the guest
+	w.made.Store(x)
+	if errors.As(x.err, new(rewind.GuestError)) { // Users who may only view tasks must learn nothing about the guest's files.
 		return errors.New("it could not be read from the guest")
 	}
 	return x.err

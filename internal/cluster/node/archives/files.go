@@ -22,7 +22,7 @@ type filesConn struct {
 	net.Conn
 	cancel context.CancelFunc
 	done   chan struct{}
-	err    error // of the work, once that is done
+	err    error // the result of the work; valid once done is closed
 }
 
 func offerFiles(ctx context.Context, work func(context.Context, *os.File) error) (_ *filesConn, err error) {
@@ -36,13 +36,13 @@ func offerFiles(ctx context.Context, work func(context.Context, *os.File) error)
 	return c, err
 }
 
-// partingTime is how long the work may take to notice that its client has left, before it is cancelled.
-const partingTime = 2 * time.Second
+// closeGrace is how long the work may take to notice that its client has left, before it is cancelled.
+const closeGrace = 2 * time.Second
 
 // Close waits until the work has removed its files.
 func (c *filesConn) Close() error {
 	defer c.cancel()
-	defer time.AfterFunc(partingTime, c.cancel).Stop()
+	defer time.AfterFunc(closeGrace, c.cancel).Stop()
 	err := c.Conn.Close()
 	<-c.done
 	return err

@@ -52,7 +52,7 @@ type Replayer interface {
 // Rewinder makes VMs, files and recordings from archives, and rehearses that.
 type Rewinder struct {
 	Parts
-	replays chan struct{} // has a value for each that runs
+	replays chan struct{} // a semaphore with one value for each running replay
 	browsed browsed
 	repairs map[string]repairAttempt // by VM
 }
@@ -75,20 +75,31 @@ const (
 	phaseReplay = "replay"
 )
 
-// Job returns a rewind or a verification of the history of a VM.
+// Job returns the state of a rewind or a verification of a VM's history.
 func (rw *Rewinder) Job(ctx context.Context, vm, id string) (client.ArchiveJob, error) {
 	t, err := rw.Tasks.Get(ctx, id)
-	if client.Missing(err) || err == nil && (cmp.Or(t.Of, t.VM) != vm || t.Kind != client.TaskRewind && t.Kind != client.TaskArchiveVerify) {
+	isJob := t.Kind == client.TaskRewind || t.Kind == client.TaskArchiveVerify
+	isJobOfVM := isJob && cmp.Or(t.Of, t.VM) == vm
+	if client.Missing(err) || err == nil && !isJobOfVM {
 		return client.ArchiveJob{}, api.Failf(http.StatusNotFound, "there is no such job: tandem task list %.80s shows the tasks", vm)
 	}
 	return jobOf(t), err
 }
 
-// jobOf shows a task as the routes of archives do.
+// jobOf converts a task to the form that the API's routes for archives return.
 func jobOf(t client.Task) (j client.ArchiveJob) {
 	_ = json.Unmarshal(t.Result, &j) // it may have none yet
 	j.ID, j.VM, j.Progress, j.Warnings = t.ID, t.VM, cmp.Or(t.Progress, j.Progress), t.Warnings
-	j.Phase = cmp.Or(map[string]client.JobPhase{"": client.JobWaiting, phaseWait: client.JobWaiting, phaseRead: client.JobReading, phaseReplay: client.JobReplaying}[t.Phase], client.JobFilling)
+	switch t.Phase {
+	case "", phaseWait:
+		j.Phase = client.JobWaiting
+	case phaseRead:
+		j.Phase = client.JobReading
+	case phaseReplay:
+		j.Phase = client.JobReplaying
+	default:
+		j.Phase = client.JobFilling
+	}
 	if t.State == client.TaskDone {
 		j.Phase = client.JobDone
 	} else if t.Over() {
@@ -113,7 +124,7 @@ func readPhase(do func(context.Context, *tasks.Run) error) tasks.Phase {
 	return tasks.Phase{Name: phaseRead, Doing: "reading the base", Do: do}
 }
 
-// open opens the history, unless this daemon has done so.
+// open opens the history, unless it is open already.
 func (w *reading) open(ctx context.Context) error {
 	if w.source.History != nil {
 		return nil
@@ -125,7 +136,7 @@ func (w *reading) open(ctx context.Context) error {
 	return err
 }
 
-// find finds the moment likewise.
+// find opens the history and finds the moment, unless that has been done.
 func (w *reading) find(ctx context.Context) error {
 	if err := w.open(ctx); err != nil || w.moment != nil {
 		return err
@@ -137,12 +148,13 @@ func (w *reading) find(ctx context.Context) error {
 	return err
 }
 
-// logSpace is claimed for what the guest writes during a replay, which only the replay finds out.
+// logSpace is the space that is reserved for the guest's writes during a replay. Their real size is unknown beforehand.
 const logSpace = 16 << 20
 
-// claim claims what any replay needs, and some more space. The host is this one unless it is given.
+// claim reserves the space and memory that any replay needs, in addition to n. n.Host defaults to this host.
 func (w *reading) claim(ctx context.Context, r *tasks.Run, n registry.Need) error {
-	if n.Host = cmp.Or(n.Host, w.rw.Records.Self()); w.rw.Local.Witness {
+	n.Host = cmp.Or(n.Host, w.rw.Records.Self())
+	if w.rw.Local.Witness {
 		return api.Refuse("%s is a witness, which runs no guests: ask a server", n.Host)
 	}
 	n.Snapshots, n.Memory = n.Snapshots+logSpace, w.moment.Base.Images[archive.MemoryImage].Size
@@ -174,7 +186,7 @@ func (w *reading) job(r *tasks.Run, m archive.Moment) *rewind.Job {
 		Run: func(ctx context.Context, cmd *exec.Cmd, t rewind.Task) error {
 			switch t.Goal {
 			case rewind.ForLook:
-			case rewind.ForFiles: // which may last for hours, and has no machine
+			case rewind.ForFiles: // Serving files may last for hours, and runs no guest.
 				w.endTurn()
 				r.Release()
 				r.Show(ctx, phaseReplay, "reading the files")

@@ -28,11 +28,11 @@ import (
 type source struct {
 	*archive.History
 	vm, archive string
-	branch      string        // that was asked for
-	interval    time.Duration // of the uploads
+	branch      string        // the branch that the request names, if any
+	interval    time.Duration // the time between uploads
 }
 
-// sourceOf opens the history of a VM in a moment's archive, or else in the VM's own, or in the only one.
+// sourceOf opens a VM's history. It uses the archive that the request names, or else the VM's own archive, or else the cluster's only archive.
 func sourceOf(ctx context.Context, s *registry.Snapshot, vm string, in client.Moment) (source, error) {
 	if !etcd.ValidName(vm) {
 		return source{}, api.NotFound("VM", vm)
@@ -73,10 +73,10 @@ func momentOf(query url.Values) (m client.Moment, err error) {
 	return m, err
 }
 
-// uploadTime is how long a request waits for a moment that is probably on its way to the archive, beside the interval.
+// uploadTime is how long a request waits, in addition to the interval between uploads, for a moment that is probably still being uploaded.
 const uploadTime = 15 * time.Second
 
-// find returns the moment at a time, with the log up to another. A zero time is the latest.
+// find returns the moment at time t, with the log up to until. A zero t means the latest moment.
 func (src source) find(ctx context.Context, t, until time.Time) (archive.Moment, error) {
 	from, to := archive.Forever, archive.Forever
 	if !t.IsZero() {
@@ -130,12 +130,12 @@ func nearest(gap *archive.GapError) string {
 	return fmt.Sprintf("the nearest moments are %s and %s", text(gap.Before), text(gap.After))
 }
 
-// text writes a time so that it can be typed again.
+// text formats a time in the form that the commands accept.
 func text(t history.Millis) string { return archive.TimeOf(t).Format("2006-01-02T15:04:05.999Z") }
 
 const earlierVersions = "if objects were overwritten or deleted, use --as-of TIME for a bucket with versioning, or an earlier copy of a directory"
 
-// explain gives an error of an archive or a replay its remedy.
+// explain adds a remedy to an error from an archive or a replay.
 func explain(err error) error {
 	var loss *archive.LossError
 	switch {

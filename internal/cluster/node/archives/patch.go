@@ -26,23 +26,31 @@ import (
 
 // patching is the part of a rewind in place that finds the blocks in which the VM's disks differ from the moment. It implements disks.Patch.
 //
-// Of a running VM, those are where its newest base differs, and what its log says was written since. That log must reach the entry
-// with which the VM has ended. Otherwise, and for a VM that was off, the disks are read and compared. No log shows what a drive has
-// damaged, so the disks of a running VM are also compared if they are known to be damaged, or small.
+// The rule: the patch has every block that may differ, because any other block keeps its present contents. For a running VM,
+// those are the blocks in which its newest base differs from the moment, and those that its log lists as written since that base.
+// That is enough only if the log reaches the VM's last entry, which addRest checks once the VM has stopped. If the log is shorter,
+// or the VM was off, the disks are read and compared instead.
+//
+// Relying on the log assumes that the drive has damaged nothing. So the disks of a running VM are also compared if they are known
+// to be damaged, or if they are small.
 type patching struct {
 	w   *rewinding
 	dir string
 
-	Log     *archive.Cursor `json:"log,omitempty"`     // how far the writes of the running VM are in the patch
-	OffIn   *uint64         `json:"off_in,omitempty"`  // or the epoch in which its disks were compared
-	Settled bool            `json:"settled,omitempty"` // the patch lacks nothing, and may be partly written
+	Log     *archive.Cursor `json:"log,omitempty"`     // for a running VM: the position in its log up to which the patch covers its writes
+	OffIn   *uint64         `json:"off_in,omitempty"`  // for a VM that is off: the epoch in which its disks were compared
+	Settled bool            `json:"settled,omitempty"` // the patch is complete, and a part of it may already be in the VM's disks
 }
 
 // patchHost returns the host that can rewind a VM by a patch, or "" if its disks must be replaced.
 func (w *rewinding) patchHost(s *registry.Snapshot) string {
 	v, _ := s.VM(w.Of)
 	logged := !w.Request.DiscardPresent && w.At.AsOf.IsZero() && vmspec.ArchivingOf(v.Spec).Name == w.source.archive
-	if w.Request.As != "" || w.Request.RewriteDisks || w.rw.Local.Witness || !disks.InSameDrives(v, w.At.Time, w.Definition.Spec.Disks) || observe.IsOn(s, v) && !logged {
+	wantsWholeDisks := w.Request.As != "" || w.Request.RewriteDisks
+	if wantsWholeDisks || w.rw.Local.Witness {
+		return ""
+	}
+	if !disks.InSameDrives(v, w.At.Time, w.Definition.Spec.Disks) || observe.IsOn(s, v) && !logged {
 		return ""
 	}
 	if host, err := w.rw.Records.DiskHost(s, v); err == nil && !s.LacksTasks(host) {
@@ -88,22 +96,24 @@ func (p *patching) begin(ctx context.Context, r *tasks.Run, s *registry.Snapshot
 
 func (p *patching) claim(ctx context.Context, r *tasks.Run, j *rewind.Job, differ []history.Extent) error {
 	need, err := p.w.space(ctx)
-	data, unknown := j.DataIn(ctx, differ)
-	if err = cmp.Or(err, unknown); err != nil {
+	data, dataErr := j.DataIn(ctx, differ)
+	if err := cmp.Or(err, dataErr); err != nil {
 		return err
 	}
-	if need.Snapshots += data; len(specs.ReplicatedDisks(p.w.Definition.Spec)) > 0 {
+	need.Snapshots += data
+	if len(specs.ReplicatedDisks(p.w.Definition.Spec)) > 0 {
 		need.Disks = data
 	}
 	return p.w.claim(ctx, r, need)
 }
 
-// smallDisks is how much data is read rather than trusted, because that takes only seconds.
+// smallDisks is the amount of data, in bytes, up to which disks are always compared, because that takes only seconds.
 const smallDisks = 1 << 30
 
 func (p *patching) compareRunning(ctx context.Context, s *registry.Snapshot, v client.VM, j *rewind.Job) ([]history.Extent, error) {
 	differ, err := p.comparePresent(ctx, j, authorOf(s, v).Run)
-	if p.w.Result.Unread = !isKnownDamaged(s.Verification(v)) && !hasSmallDisks(v, j); err != nil || p.w.Result.Unread {
+	p.w.Result.Unread = !isKnownDamaged(s.Verification(v)) && !hasSmallDisks(v, j)
+	if err != nil || p.w.Result.Unread {
 		return differ, err
 	}
 	found, err := scanDisks(ctx, v, j)
@@ -126,9 +136,10 @@ func hasSmallDisks(v client.VM, j *rewind.Job) bool {
 			return false
 		}
 		data, err := snapshot.BlocksOf(disk, event.DeviceID(slot))
-		if bytes += history.Count(data) * history.BlockSize; err != nil {
+		if err != nil {
 			return false
 		}
+		bytes += history.Count(data) * history.BlockSize
 	}
 	return bytes <= smallDisks
 }
@@ -153,7 +164,7 @@ func (p *patching) comparePresent(ctx context.Context, j *rewind.Job, run archiv
 	return all.List(), err
 }
 
-// scanDisks returns the blocks in which the disks of a VM that is off differ from the Job's base.
+// scanDisks reads a VM's disks, and returns the blocks in which they differ from the Job's base.
 func scanDisks(ctx context.Context, v client.VM, j *rewind.Job) (differ []history.Extent, err error) {
 	for i, address := range v.Spec.Disks {
 		slot := event.DeviceID(i)
@@ -191,7 +202,7 @@ func (p *patching) reopen(ctx context.Context, r *tasks.Run) (*rewind.Job, error
 	return j, nil
 }
 
-// follow adds what the log has since the last time, and returns the number of new blocks.
+// follow adds the blocks that the log lists as written since the last call, and returns how many of them are new.
 func (p *patching) follow(ctx context.Context, r *tasks.Run, j *rewind.Job) (blocks uint64, err error) {
 	written, end, err := j.History.WrittenAfter(ctx, *p.Log)
 	if err == nil {
@@ -203,7 +214,8 @@ func (p *patching) follow(ctx context.Context, r *tasks.Run, j *rewind.Job) (blo
 	return blocks, err
 }
 
-// extend claims the space for more blocks, and adds them. The blocks that the patch has are already on the drive, but not yet in the VM's disks.
+// extend reserves the space for more blocks, and adds them to the patch. The earlier blocks already take space in the patch,
+// but still need it in the VM's disks.
 func (p *patching) extend(ctx context.Context, r *tasks.Run, j *rewind.Job, more []history.Extent) (blocks uint64, err error) {
 	have, err := rewind.PatchedBlocks(p.dir)
 	if err != nil {
@@ -224,13 +236,17 @@ func (p *patching) extend(ctx context.Context, r *tasks.Run, j *rewind.Job, more
 	return j.Extend(ctx, more)
 }
 
-// CatchUp goes on for as long as each round leaves much less to do than the one before.
+// CatchUp implements disks.Patch. It repeats as long as each round adds at most three quarters as many blocks as the one before.
 func (p *patching) CatchUp(ctx context.Context, r *tasks.Run) error {
 	j, err := p.reopen(ctx, r)
-	for before, blocks := uint64(math.MaxUint64), uint64(0); err == nil && p.Log != nil; before = blocks {
-		if blocks, err = p.follow(ctx, r, j); blocks == 0 || blocks > before/4*3 {
+	previous := uint64(math.MaxUint64)
+	for err == nil && p.Log != nil {
+		var blocks uint64
+		blocks, err = p.follow(ctx, r, j)
+		if blocks == 0 || blocks > previous/4*3 {
 			break
 		}
+		previous = blocks
 	}
 	return explain(err)
 }
@@ -255,7 +271,10 @@ func (p *patching) addRest(ctx context.Context, r *tasks.Run, ended disks.Ended)
 	}
 	s, claim := ended.Records, ended.Claim
 	v, _ := s.VM(p.w.Of)
-	if c := s.Copies[v.Name][claim.Node]; p.Log != nil && p.Log.Run == authorOf(s, v).Run && c.Token == claim.Owner && c.LastEntry != 0 {
+	c := s.Copies[v.Name][claim.Node]
+	followsThisRun := p.Log != nil && p.Log.Run == authorOf(s, v).Run
+	knowsLastEntry := c.Token == claim.Owner && c.LastEntry != 0
+	if followsThisRun && knowsLastEntry {
 		began := time.Now()
 		err := tasks.Poll(ctx, func() (bool, error) {
 			_, err := p.follow(ctx, r, j)

@@ -19,22 +19,28 @@ import (
 	"tandem/internal/services/archive"
 )
 
-// A rewind in place waits presentTime for the first base of a VM that has just started, and troubleTime for trouble to pass.
+// A rewind in place overwrites a VM's present state. The rule: unless the operator gives --discard-present, it does so only if the
+// archive has that state, so that a second rewind can undo the first. For a running VM, the archive must have a base of the current
+// run and recent uploads, with no reported trouble. For a VM that is off, it must have the last run without a gap. This assumes
+// that the primary's host still uploads the last seconds from its spool after the VM has stopped.
+
+// A rewind in place waits up to presentTime for the first base of a VM that has just started, and up to troubleTime after any other error.
 const (
 	presentTime = time.Minute
 	troubleTime = 5 * time.Second
 )
 
-// errNotYet says that the archive lacks a VM's present, and will probably have it soon.
+// errNotYet means that the archive lacks a VM's present state, but will probably have it soon.
 var errNotYet = errors.New("its first base since its start is not complete, or the uploads lag")
 
-// awaitPresent refuses to rewind a VM in place unless another rewind could take that back.
+// awaitPresent waits until the archive has a VM's present state, and refuses the rewind if that takes too long.
 func awaitPresent(ctx context.Context, rc *records.Records, vm string) error {
 	began := time.Now()
-	passes := func(err error) bool {
-		return time.Since(began) < troubleTime || time.Since(began) < presentTime && (errors.Is(err, errNotYet) || records.Silent(err))
+	mayRetry := func(err error) bool {
+		temporary := errors.Is(err, errNotYet) || records.Silent(err)
+		return time.Since(began) < troubleTime || temporary && time.Since(began) < presentTime
 	}
-	err := local.RetryWhile(ctx, passes, func() error {
+	err := local.RetryWhile(ctx, mayRetry, func() error {
 		_, s, v, err := rc.LoadVM(ctx, vm)
 		if err != nil {
 			return err
@@ -48,7 +54,7 @@ func awaitPresent(ctx context.Context, rc *records.Records, vm string) error {
 		"wait for the archive, use --as NAME, or add --discard-present", vm, err)
 }
 
-// checkPresent says why the archive lacks a VM's present state. The last seconds of a running VM follow through its spool.
+// checkPresent returns an error if the archive lacks a VM's present state.
 func checkPresent(ctx context.Context, s *registry.Snapshot, v client.VM, now time.Time) error {
 	status, host := observe.ArchiveOf(s, v, now), s.Claims[v.Name].Node
 	switch r := s.Alive[host].Archived[v.Name]; {

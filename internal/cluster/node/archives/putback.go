@@ -25,7 +25,8 @@ import (
 	"tandem/internal/services/archive"
 )
 
-// A task that loses its guest, as in a failover, waits agentTime for the agent. It then compares again, up to maxPutBackRuns times.
+// A task that loses its guest, as in a failover, waits up to agentTime for the agent. It then compares the files again, up to
+// maxPutBackRuns times.
 const (
 	agentTime      = 2 * time.Minute
 	maxPutBackRuns = 5
@@ -41,7 +42,7 @@ type puttingBack struct {
 
 	VM      string                `json:"vm"`
 	Request client.PutBackRequest `json:"request"`
-	Summary client.PutBackSummary `json:"summary"` // from the first write on
+	Summary client.PutBackSummary `json:"summary"` // set before the first write
 }
 
 // PutBack puts files back into a running guest, and answers when its task has ended.
@@ -61,7 +62,9 @@ func (rw *Rewinder) PutBack(ctx context.Context, vm string, q client.PutBackRequ
 	err = rw.Tasks.Do(ctx, tasks.Request{Kind: client.TaskPutBack, VM: vm, Made: v.Made, Text: fmt.Sprintf(form, vm, text(archive.MillisOf(q.Time))),
 		Locks: registry.Locks{Changes: vm + "/files", Reads: vm}, Work: w, Accept: w.accept})
 	if report := w.report.Load(); report != nil {
-		if v.Spec.OnCheckFailure == vmspec.Reboot && !s.Noted.SilencesVM(vm, time.Now()) && (q.DryRun || report.Error != "") { // more work will follow
+		resetsOnFailure := v.Spec.OnCheckFailure == vmspec.Reboot && !s.Noted.SilencesVM(vm, time.Now())
+		moreWillFollow := q.DryRun || report.Error != ""
+		if resetsOnFailure && moreWillFollow {
 			report.Warnings = append(report.Warnings, fmt.Sprintf("%s is reset if its service stays stopped while no put-back runs: first run tandem mute %[1]s --for 1h --reason put-back", vm))
 		}
 		return report, nil
@@ -128,7 +131,7 @@ func (w *puttingBack) putBack(ctx context.Context, r *tasks.Run) error {
 	}
 	r.SetResult(j.Report.PutBackSummary)
 	w.report.Store(&j.Report)
-	if errors.As(err, new(putback.GuestError)) { // those who may only view tasks learn nothing of the guest
+	if errors.As(err, new(putback.GuestError)) { // Users who may only view tasks must learn nothing about the guest's files.
 		return api.Refuse("the path could not be read or written in the guest: repeat the command to see why")
 	}
 	if errors.As(err, new(putback.Obstacle)) { // so that a resumed task does not try again
@@ -142,7 +145,8 @@ func (w *puttingBack) awaitBase(ctx context.Context, r *tasks.Run) error {
 	var lacking error
 	w.rw.Records.AwaitFor(ctx, baseTime, func(s *registry.Snapshot) bool {
 		v, exists := s.VM(w.VM)
-		if lacking = nil; exists {
+		lacking = nil
+		if exists {
 			lacking = checkPresent(ctx, unsealed(w.rw.Records, s), v, time.Now())
 		}
 		if errors.Is(lacking, errNotYet) {
@@ -156,7 +160,7 @@ func (w *puttingBack) awaitBase(ctx context.Context, r *tasks.Run) error {
 	return context.Cause(ctx)
 }
 
-// Undo leaves each file as it is, because taking the work back would be as long as the work itself.
+// Undo leaves the files as they are, because reverting them would take as long as the work itself.
 func (w *puttingBack) Undo(_ context.Context, r *tasks.Run) error {
 	if !w.Summary.Undo.IsZero() {
 		r.Warn("the files that were put back stay so; the moment before the first write is %s", text(archive.MillisOf(w.Summary.Undo)))
@@ -195,7 +199,7 @@ type putBackTask struct {
 	job  *putback.Job
 }
 
-// Writing records the moment that undoes the work, so that no crash can lose it.
+// Writing saves the moment from which the work can be undone before the first write, so that no crash can lose it.
 func (t putBackTask) Writing(ctx context.Context) error {
 	w, s := t.work, t.job.Report.PutBackSummary
 	if w.Summary.Undo.IsZero() {

@@ -16,25 +16,32 @@ import (
 	"tandem/internal/host/rewind"
 )
 
-// When a verification leaves sectors that no copy has any more, the primary's host offers it those of the archive's latest moment,
-// and verifies again. The primary takes only what matches a checksum, so a stale archive can do no harm.
+// A verification may find sectors that are damaged in every copy. The primary's host then reads those sectors from the archive's
+// latest moment, offers them to the primary, and verifies again. The primary accepts only data that matches the sector's checksum,
+// so an outdated archive can do no harm.
 
-// repairAttempt names the verifications of a primary that need no further attempt: the one that has caused it, and the one that it starts.
+// repairAttempt names the verifications of a primary that must not cause another repair: the one that caused this repair, and
+// the one that follows it.
 type repairAttempt struct {
 	owner string
 	upTo  uint64
 }
 
-// keepRepairing begins the attempts that are due. Only its controller calls it.
+// keepRepairing begins the repairs that are due. Only KeepVerifying calls it, so rw.repairs needs no lock.
 func (rw *Rewinder) keepRepairing(ctx context.Context, s *registry.Snapshot) {
 	for _, v := range s.VMs {
 		run, tried := s.Verification(v).Newest, rw.repairs[v.Name]
-		if run == nil || run.Running || run.Unresolved == 0 || vmspec.ArchivingOf(v.Spec).Name == "" || tried.owner == run.Owner && run.Number <= tried.upTo {
+		foundDamage := run != nil && !run.Running && run.Unresolved > 0
+		if !foundDamage || vmspec.ArchivingOf(v.Spec).Name == "" {
+			continue
+		}
+		if tried.owner == run.Owner && run.Number <= tried.upTo {
 			continue
 		}
 		p, here := rw.Table.ReplicaOf(v.Name)
 		found := p.Status.Verification
-		if !here || p.Token != run.Owner || found == nil || found.Number != run.Number || len(found.Lost) == 0 || isVerifying(s, v.Name) {
+		isSameRun := here && p.Token == run.Owner && found != nil && found.Number == run.Number
+		if !isSameRun || len(found.Lost) == 0 || isVerifying(s, v.Name) {
 			continue
 		}
 		rw.repairs[v.Name] = repairAttempt{run.Owner, run.Number + 1}

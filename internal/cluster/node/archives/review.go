@@ -22,11 +22,11 @@ func isLatestOf(v client.VM, m client.Moment) bool {
 	return own != "" && cmp.Or(m.Archive, own) == own && m.Time.IsZero() && m.AsOf.IsZero() && m.Branch == ""
 }
 
-// oldIsDue has one in four scheduled verifications restore an old moment too, which downloads the VM a second time.
+// oldIsDue picks one in four scheduled verifications to restore an old moment too, which downloads the VM a second time.
 func oldIsDue() bool { return rand.N(4) == 0 }
 
-// review checks that all retained moments have their objects. With old, restore is given a random one of them. The result says
-// what can't be restored. That is no failure of the verification, because no new base would help.
+// review checks that the objects of all retained moments exist. If old is set, it also calls restore with a random retained moment.
+// lacks describes what can't be restored. That does not fail the verification, because a new base would not help.
 func (src source) review(ctx context.Context, keep time.Duration, old bool, restore func(archive.Moment) error) (lacks string, err error) {
 	audit, err := src.Audit(ctx, archive.MillisOf(time.Now().Add(-keep)))
 	switch {

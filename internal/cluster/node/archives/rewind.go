@@ -42,7 +42,7 @@ type rewinding struct {
 	Fill       *disks.Fill          `json:"fill"`
 	Patch      *patching            `json:"patch,omitempty"` // if it is set, the snapshot has no disks
 
-	host string // that is to do the work, if not this one
+	host string // the host that is to do the work; empty for this host
 }
 
 // Rewind begins to make a VM as it was at a moment.
@@ -93,7 +93,7 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 	if err := w.find(ctx); err != nil {
 		return err
 	}
-	w.At.Archive, w.At.Branch, w.At.Time = w.source.archive, w.moment.Base.Run.Text(), archive.TimeOf(w.moment.Time) // a later daemon finds the same
+	w.At.Archive, w.At.Branch, w.At.Time = w.source.archive, w.moment.Base.Run.Text(), archive.TimeOf(w.moment.Time) // A restarted daemon must find the same moment.
 	q, vm, d := &w.Request, w.Of, &w.Definition
 	if err := json.Unmarshal(w.moment.Base.Definition, d); err != nil {
 		return api.Failf(http.StatusBadGateway, "the archive has an invalid definition of %s: choose another moment", vm)
@@ -117,16 +117,18 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 	}
 	w.Header, w.Result = snapshot.HeaderOf(sizes), client.ArchiveJob{VM: cmp.Or(q.As, vm), Time: archive.TimeOf(w.moment.Time)}
 	w.Fill.Job.Empty = q.As != ""
-	if w.host = w.patchHost(s); w.host != "" {
+	w.host = w.patchHost(s)
+	if w.host != "" {
 		w.Patch = &patching{}
 	}
 	return w.rw.Creator.CheckRebuild(ctx, s, w.rebuild())
 }
 
-// checkOwnNetwork refuses a second VM that would bring the MAC addresses in its memory to a network that has those.
+// checkOwnNetwork refuses a second VM that would resume with MAC addresses that are already in use on its network.
 func checkOwnNetwork(s *registry.Snapshot, vm string, q client.RewindRequest) error {
 	second := client.VM{Name: q.As}
-	if second.Spec.SetNetworks(q.Networks); q.Boot || specs.CheckMACs(s, second) == nil {
+	second.Spec.SetNetworks(q.Networks)
+	if q.Boot || specs.CheckMACs(s, second) == nil {
 		return nil
 	}
 	return api.Failf(http.StatusConflict, "with its memory, %s would have the MAC address of %s, which is in use on that network: "+
@@ -151,7 +153,7 @@ func (w *rewinding) accept(ctx context.Context, r *tasks.Run) error {
 	return w.claim(ctx, r, need)
 }
 
-// space is what the snapshot takes, and the new disks that are filled from it. A patch adds to that later.
+// space returns the space for the snapshot, and for the new disks that are filled from it. A patch reserves its own space later.
 func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
 	data, reader := map[string]uint64{}, w.source.NewReader()
 	for name, img := range w.moment.Base.Images {
@@ -169,10 +171,16 @@ func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
 	}
 	n.Stores = map[string]uint64{}
 	for i, slot := range slices.Sorted(maps.Keys(w.Header.Disks())) {
-		if q := w.Request; q.As == "" && vmspec.IsReplicated(w.Definition.Spec.Disks[slot]) || q.As != "" && (i >= len(q.Disks) || vmspec.IsReplicated(q.Disks[i])) {
-			n.Disks += data[archive.DiskImage(event.DeviceID(slot))]
-		} else if q.As != "" {
-			n.Stores[q.Disks[i].Address()] = data[archive.DiskImage(event.DeviceID(slot))]
+		size := data[archive.DiskImage(event.DeviceID(slot))]
+		switch q := w.Request; {
+		case q.As == "":
+			if vmspec.IsReplicated(w.Definition.Spec.Disks[slot]) {
+				n.Disks += size
+			}
+		case i >= len(q.Disks) || vmspec.IsReplicated(q.Disks[i]):
+			n.Disks += size
+		default:
+			n.Stores[q.Disks[i].Address()] = size
 		}
 	}
 	return n, nil
@@ -183,7 +191,7 @@ func (w *rewinding) Phases() []tasks.Phase {
 		w.Fill.Phases(), []tasks.Phase{{Name: "start", Doing: "starting the VM", Do: w.start}})
 	for i, phase := range list {
 		list[i].Do = func(ctx context.Context, r *tasks.Run) error {
-			if w.Patch != nil { // it may come from the record
+			if w.Patch != nil { // After a restart, the patch was decoded from the task's record and lacks these fields.
 				w.Patch.w, w.Patch.dir = w, r.Dir(local.SnapshotsDir)
 				w.Fill.UsePatch(w.Patch)
 			}
@@ -232,7 +240,8 @@ func (w *rewinding) read(ctx context.Context, r *tasks.Run, j *rewind.Job) (h sn
 	if err != nil {
 		return h, result, err
 	}
-	if j.Similar = w.rw.liveDisks(ctx, s, w.Of); w.Patch != nil {
+	j.Similar = w.rw.liveDisks(ctx, s, w.Of)
+	if w.Patch != nil {
 		return w.Patch.begin(ctx, r, s, j)
 	}
 	return j.Snapshot(ctx)
@@ -245,10 +254,10 @@ func (w *rewinding) awaitPresent(ctx context.Context) error {
 	return awaitPresent(ctx, w.rw.Records, w.Of)
 }
 
-// aliveTime is how old the end of a history must be for its VM to count as gone. An idle one writes every 10 s.
+// aliveTime is how old the end of a history must be for its VM to count as gone. Even an idle VM writes every 10 s.
 const aliveTime = 2 * time.Minute
 
-// checkOriginal warns if the VM that wrote the history may still run. If it certainly does, the new one is not started unasked.
+// checkOriginal warns if the VM that wrote the history may still run. If that VM certainly runs, the new VM is started only with --yes.
 func (w *rewinding) checkOriginal(ctx context.Context, r *tasks.Run) {
 	vm := w.source.vm
 	latest, err := w.source.LastWritten(ctx, archive.MillisOf(time.Now().Add(-2*aliveTime)))
@@ -301,7 +310,7 @@ func (w *rewinding) create(ctx context.Context, r *tasks.Run) error {
 // startTime is how long a rewound VM may take to start.
 const startTime = 2 * time.Minute
 
-// start waits until the VM runs, if it is to, and then no longer needs the snapshot.
+// start waits until the VM runs, if it was to be started, and then deletes the snapshot.
 func (w *rewinding) start(ctx context.Context, r *tasks.Run) error {
 	vm, began := w.Result.VM, time.Now()
 	w.Result.Progress = client.Progress{Done: w.Fill.View.Size, Total: w.Fill.View.Size}
@@ -318,8 +327,10 @@ func (w *rewinding) start(ctx context.Context, r *tasks.Run) error {
 		v, _ := s.VM(vm)
 		resumes, _ := s.Resume(v)
 		primary := observe.InstanceOf(s, v).Primary.State
-		stopped := !w.Fill.Older && (!v.Power || primary == cluster.PoweredOff && s.Claims[vm].Epoch > w.Fill.View.Epoch)
-		return !w.Fill.Job.Start || stopped || primary == cluster.Running && resumes == "", nil
+		shutDownAgain := primary == cluster.PoweredOff && s.Claims[vm].Epoch > w.Fill.View.Epoch
+		stopped := !w.Fill.Older && (!v.Power || shutDownAgain)
+		running := primary == cluster.Running && resumes == ""
+		return !w.Fill.Job.Start || stopped || running, nil
 	})
 	if err != nil {
 		return err

@@ -71,10 +71,10 @@ func parallelReplays(base *archive.Base) int {
 	return min(runtime.GOMAXPROCS(0), usualReplays, int(uint64(free)/2/max(base.Images[archive.MemoryImage].Size+translator, translator)))
 }
 
-// usualReplays ends a search for versions that has no beginning.
+// usualReplays limits the number of replays in a search for versions that has no start time.
 const usualReplays = 8
 
-// versionsOf takes a Job for the latest moment.
+// versionsOf lists the versions of a file. j must be a Job for the latest moment.
 func versionsOf(ctx context.Context, j *rewind.Job, q rewind.VersionsQuery, from, until time.Time) (list []client.FileVersion, err error) {
 	q.Until, q.Replays = j.Moment.Time, usualReplays
 	if !until.IsZero() {
@@ -165,7 +165,8 @@ func (s searching) Copy(ctx context.Context, t time.Time, socket *os.File) error
 	return s.explain(s.search.Copy(ctx, m, kvm, socket))
 }
 
-// Quick returns the first whole second after the middle one of the bases.
+// Quick returns a time between from and until that needs little replay: the first whole second after the middle base. It is
+// zero if there is no base.
 func (s searching) Quick(ctx context.Context, from, until time.Time) time.Time {
 	runs, _ := s.source.Runs(ctx, archive.MillisOf(from), archive.MillisOf(until)) // Copy reports what is wrong
 	var between []time.Time

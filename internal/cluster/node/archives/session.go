@@ -27,7 +27,7 @@ import (
 // session connects one replica to its VM's archive. It implements ship.VM.
 type session struct {
 	*Shipper
-	wish
+	sessionConfig
 	vm      string
 	author  archive.Author
 	replica processes.Replica
@@ -41,7 +41,7 @@ type session struct {
 	failure atomic.Pointer[ship.Progress] // why there is no writer
 }
 
-// run takes over from an earlier session, and connects again and again.
+// run ends the earlier session, if any, and then connects to the replica until that ends, reconnecting after each error.
 func (s *session) run(ctx context.Context, earlier *session) {
 	defer close(s.done)
 	defer s.end()
@@ -78,14 +78,14 @@ func (s *session) connect(ctx context.Context) error {
 		return err
 	}
 	memory := uint64(s.records.Newest().States[s.vm].Memory)
-	w := ship.NewWriter(ship.Config{History: o.history.As(s.author), Spool: o.spool, Branch: s.author.Branch, Run: s.wish.run, Interval: s.target.UploadEvery(),
+	w := ship.NewWriter(ship.Config{History: o.history.As(s.author), Spool: o.spool, Branch: s.author.Branch, Run: s.sessionConfig.run, Interval: s.target.UploadEvery(),
 		Dir: s.target.dir, Memory: memory, VM: s}, conn)
 	s.outlet.Store(o)
 	s.writer.Store(w)
 	return w.Ship(ctx)
 }
 
-// follow has a backup keep the log that the archive lacks, until it has a session as the primary.
+// follow tells a backup how much of the log is archived, so that the backup keeps the rest in case it becomes the primary.
 func (s *session) follow(ctx context.Context, conn *feed.Conn) error {
 	err := conn.Send(history.Message{Kind: history.Follow})
 	for err == nil {
@@ -95,7 +95,7 @@ func (s *session) follow(ctx context.Context, conn *feed.Conn) error {
 		case <-time.After(local.BeatEvery):
 		}
 		now, m := s.records.Newest(), history.Message{Kind: history.Forget}
-		if r := now.Alive[now.Claims[s.vm].Node].Archived[s.vm]; r.Archive == s.target.ID && r.Run == uint64(s.wish.run) {
+		if r := now.Alive[now.Claims[s.vm].Node].Archived[s.vm]; r.Archive == s.target.ID && r.Run == uint64(s.sessionConfig.run) {
 			m.Seq = event.Seq(r.Last)
 		}
 		err = conn.Send(m)
@@ -110,7 +110,7 @@ func (s *session) report() registry.Archived {
 	} else if failure := s.failure.Load(); failure != nil {
 		p = *failure
 	}
-	r := registry.Archived{Archive: s.target.ID, Run: uint64(s.wish.run), Last: uint64(p.Last), Copied: p.Copied,
+	r := registry.Archived{Archive: s.target.ID, Run: uint64(s.sessionConfig.run), Last: uint64(p.Last), Copied: p.Copied,
 		Trouble: brief(p.Trouble), Since: p.Since.UTC(), Proven: p.Proven.UTC(), Damage: brief(p.Damage), Clock: brief(p.Clock)}
 	if p.Saved != 0 {
 		r.Saved, r.Base = archive.TimeOf(p.Saved), archive.TimeOf(p.Base)
@@ -147,14 +147,14 @@ func (s *session) Policy() ship.Policy {
 	p := ship.Policy{Revision: string(revision), Pruning: archive.Pruning{Retention: archive.Retention{Keep: settings.Keep, Daily: settings.Daily}, Of: retentionOf},
 		Prune: r.ID == s.target.ID && !r.AppendOnly, Damaged: archive.MillisOf(check.Damaged)}
 	if check.Error != "" {
-		p.Doubted = archive.MillisOf(check.Ended)
+		p.CheckFailed = archive.MillisOf(check.Ended)
 	}
 	p.Compare = comparisonAsked(check, now.Verification(v).Completed)
 	return p
 }
 
-// comparisonAsked has each verification of the archive or of the disks followed by a comparison of the two. Disks with damage are
-// not compared, because their repair may need what the archive has.
+// comparisonAsked returns the time after which the disks must be compared with the archive: the end of the last verification of
+// either. Damaged disks are not compared, because their repair may need the archive's data.
 func comparisonAsked(check registry.ArchiveCheck, disks *client.VerifyRun) history.Millis {
 	switch {
 	case disks == nil:
@@ -185,9 +185,10 @@ func (s *session) Definition(ctx context.Context) (text json.RawMessage, files m
 // Data implements ship.VM.
 func (s *session) Data(ctx context.Context, slot event.DeviceID, each func(start, end uint64)) error {
 	_, v := s.record()
-	address := "" // The records may lag behind the replica, so what they do not know counts as data.
+	address := "" // The records may lag behind the replica. Without an address, the whole disk counts as data.
 	p, _ := s.table.ReplicaOf(s.vm)
-	if move := p.Status.DiskMove; int(slot) < len(v.Spec.Disks) && (move == nil || move.Slot != int(slot) || move.To == v.Spec.Disks[slot].Address()) {
+	move := p.Status.DiskMove
+	if int(slot) < len(v.Spec.Disks) && (move == nil || move.Slot != int(slot) || move.To == v.Spec.Disks[slot].Address()) {
 		address = s.local.DiskDir(s.vm).Resolve(v.Spec.Disks[slot].Address())
 	}
 	return snapshot.DataAt(ctx, address, each)

@@ -22,7 +22,7 @@ import (
 	"tandem/internal/services/archive"
 )
 
-// spoolDir is in STATE. It has a directory for each archive's ID, and in that the spool of each VM.
+// spoolDir is in the state directory. It has a directory for each archive's ID, which holds the spool of each VM.
 const spoolDir = "archive"
 
 // Shipper connects this host's replicas to their archives.
@@ -32,7 +32,7 @@ type Shipper struct {
 	table    *processes.Table
 	transfer *snapshots.Transfer
 
-	keeping  sync.Mutex
+	mu       sync.Mutex
 	targets  map[string]*target  // by the archive's name
 	sessions map[string]*session // by VM
 }
@@ -50,15 +50,15 @@ type target struct {
 	ctx  context.Context
 	end  context.CancelFunc
 
-	opened  *archive.Archive // for all VMs, which so share its rate
-	invalid error            // why there is none
+	opened  *archive.Archive // shared by all VMs, so that they share its rate limits
+	invalid error            // why the archive could not be opened
 	standby standby
 
 	mu      sync.Mutex
 	outlets map[string]*outlet // by VM
 }
 
-// outlet is the way of one VM's history into a target.
+// outlet is the spool through which one VM's history is uploaded to a target.
 type outlet struct {
 	history *archive.History
 	spool   *ship.Spool
@@ -71,7 +71,7 @@ func (o *outlet) traffic() client.ArchiveTraffic {
 	return client.ArchiveTraffic{Since: o.since, Puts: m.Puts.Load(), Gets: m.Gets.Load(), Lists: m.Lists.Load(), Uploaded: m.Uploaded.Load(), Downloaded: m.Downloaded.Load()}
 }
 
-// outlet returns the outlet of a VM, whose upload it starts at the first call.
+// outlet returns a VM's outlet. The first call opens the spool and starts the upload.
 func (t *target) outlet(vm string) (o *outlet, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -88,7 +88,7 @@ func (t *target) outlet(vm string) (o *outlet, err error) {
 	return o, nil
 }
 
-// reports says which histories this host could not continue, and of which it has log to upload.
+// reports lists, by VM, the histories that this host could not continue after a failover, and those whose log it still has to upload.
 func (t *target) reports() map[string]registry.Archived {
 	reports := map[string]registry.Archived{}
 	for vm, why := range t.standby.failures() {
@@ -106,7 +106,7 @@ func (t *target) reports() map[string]registry.Archived {
 	return reports
 }
 
-// resume uploads what an earlier daemon has left. After the loss of a host, that can close a gap.
+// resume uploads the spools that an earlier daemon has left. After the loss of a host, that can close a gap in a history.
 func (t *target) resume() {
 	vms, _ := os.ReadDir(t.dir)
 	for _, vm := range vms {
@@ -118,23 +118,25 @@ func (t *target) resume() {
 
 // Keep brings the sessions up to date with the records.
 func (sh *Shipper) Keep(ctx context.Context, s *registry.Snapshot) {
-	sh.keeping.Lock()
-	defer sh.keeping.Unlock()
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
 	sh.keepTargets(ctx, unsealed(sh.records, s))
 	for vm, old := range sh.sessions {
 		if p, alive := sh.table.ReplicaOf(vm); !alive || p.Token != old.token {
-			old.retired.Store(true) // it takes the rest of the log first
+			old.retired.Store(true) // The session reads the rest of the log before it ends.
 			delete(sh.sessions, vm)
 		}
 	}
 	for _, p := range sh.table.Replicas() {
 		v, _ := s.VM(p.VM)
-		want, known := sh.wish(s, v, p)
+		want, known := sh.configFor(s, v, p)
 		old := sh.sessions[p.VM]
-		if !known || old != nil && old.wish == want || old == nil && v.Spec.Archive == "" {
+		unchanged := old != nil && old.sessionConfig == want
+		unneeded := old == nil && v.Spec.Archive == ""
+		if !known || unchanged || unneeded {
 			continue
 		}
-		next := &session{Shipper: sh, wish: want, vm: p.VM, author: authorOf(s, v), replica: p, done: make(chan struct{})}
+		next := &session{Shipper: sh, sessionConfig: want, vm: p.VM, author: authorOf(s, v), replica: p, done: make(chan struct{})}
 		within, end := context.WithCancel(ctx)
 		next.end, sh.sessions[p.VM] = end, next
 		sh.local.Go(func() { next.run(within, old) })
@@ -144,11 +146,13 @@ func (sh *Shipper) Keep(ctx context.Context, s *registry.Snapshot) {
 func (sh *Shipper) keepTargets(ctx context.Context, s *registry.Snapshot) {
 	for name, t := range sh.targets {
 		r := s.Archives[name]
-		if r.AppendOnly, r.Confirmed = t.AppendOnly, t.Confirmed; r == t.Archive {
+		r.AppendOnly, r.Confirmed = t.AppendOnly, t.Confirmed // A change of these needs no new target.
+		if r == t.Archive {
 			continue
 		}
 		t.end()
-		if delete(sh.targets, name); r.ID != t.ID {
+		delete(sh.targets, name)
+		if r.ID != t.ID {
 			sh.local.Go(func() { os.RemoveAll(t.dir) })
 		}
 	}
@@ -157,7 +161,8 @@ func (sh *Shipper) keepTargets(ctx context.Context, s *registry.Snapshot) {
 			t := &target{Archive: r, host: sh.local, dir: filepath.Join(sh.local.State, spoolDir, filepath.Base(r.ID)), outlets: map[string]*outlet{}}
 			t.ctx, t.end = context.WithCancel(ctx)
 			sh.targets[name] = t
-			if t.opened, t.invalid = open(r, time.Time{}); t.invalid == nil && !sh.local.Witness {
+			t.opened, t.invalid = open(r, time.Time{})
+			if t.invalid == nil && !sh.local.Witness {
 				sh.local.Go(func() { t.standby.keep(t.ctx, sh.records, t.ID, t.opened) })
 			}
 			sh.local.Go(t.resume)
@@ -165,25 +170,25 @@ func (sh *Shipper) keepTargets(ctx context.Context, s *registry.Snapshot) {
 	}
 }
 
-// wish is what a session is for.
-type wish struct {
+// sessionConfig is the configuration of a session. When it changes, the session is replaced.
+type sessionConfig struct {
 	token  string
 	target *target // nil if the VM has no archive
 	run    archive.Run
 	leads  bool
 }
 
-// wish returns what a replica needs. That is unknown for a primary that does not have the VM's claim.
-func (sh *Shipper) wish(s *registry.Snapshot, v client.VM, p processes.Replica) (w wish, known bool) {
+// configFor returns the session that a replica needs. That is unknown for a primary that does not own the VM's claim.
+func (sh *Shipper) configFor(s *registry.Snapshot, v client.VM, p processes.Replica) (w sessionConfig, known bool) {
 	claim, began := s.Claims[v.Name], s.States[v.Name].Epoch
-	w = wish{p.Token, sh.targets[vmspec.ArchivingOf(v.Spec).Name], runOf(s, v, began), p.Status.Role == observe.RolePrimary}
+	w = sessionConfig{p.Token, sh.targets[vmspec.ArchivingOf(v.Spec).Name], runOf(s, v, began), p.Status.Role == observe.RolePrimary}
 	return w, p.Status.Role != "" && (!w.leads || claim.Owner == p.Token && claim.Epoch >= began)
 }
 
 // Reports says how far the archives of this host's primaries have come, and what is wrong with others.
 func (sh *Shipper) Reports() map[string]registry.Archived {
-	sh.keeping.Lock()
-	defer sh.keeping.Unlock()
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
 	reports := map[string]registry.Archived{}
 	for _, t := range sh.targets {
 		maps.Copy(reports, t.reports())

@@ -26,10 +26,10 @@ const (
 // standby rehearses what this server would do if it got the primary of a VM that runs elsewhere.
 type standby struct {
 	mu      sync.Mutex
-	unready map[string]string // why it could not, by VM
+	unready map[string]string // by VM: why this server could not continue the history
 }
 
-// keep tries the VMs in turn, because they share the line and the credentials. It stays with one that fails.
+// keep tests one VM at a time, because all VMs share the connection and the credentials. It repeats the test of a VM until it passes.
 func (sb *standby) keep(ctx context.Context, rc *records.Records, id string, a *archive.Archive) {
 	for turn, failures := 0, 0; ; {
 		pause, unready := standbyAgain, map[string]string{}
@@ -37,7 +37,8 @@ func (sb *standby) keep(ctx context.Context, rc *records.Records, id string, a *
 		if vms := slices.Sorted(maps.Keys(bases)); len(vms) > 0 {
 			vm := vms[turn%len(vms)]
 			err := tryTakeover(archive.RetryFor(ctx, archive.ShortRetry), a.Of(vm), bases[vm])
-			if failures++; err == nil {
+			failures++
+			if err == nil {
 				turn, failures, pause = turn+1, 0, standbyEvery
 			}
 			for _, other := range vms {
@@ -57,7 +58,7 @@ func (sb *standby) keep(ctx context.Context, rc *records.Records, id string, a *
 	}
 }
 
-// basesElsewhere returns the newest bases that other hosts have proven in an archive, by VM.
+// basesElsewhere returns, by VM, the time of the newest base that another host has stored in an archive.
 func basesElsewhere(s *registry.Snapshot, self, id string) map[string]time.Time {
 	bases := map[string]time.Time{}
 	for host, alive := range s.Alive {
@@ -82,7 +83,8 @@ func tryTakeover(ctx context.Context, h *archive.History, base time.Time) error 
 	if err != nil {
 		return err
 	}
-	if err = h.Touch(ctx, archive.MillisOf(base)); archive.IsDamage(err) && time.Since(base) < cacheTime {
+	err = h.Touch(ctx, archive.MillisOf(base))
+	if archive.IsDamage(err) && time.Since(base) < cacheTime {
 		return nil
 	}
 	return err

@@ -17,7 +17,7 @@ import (
 // maxIndexes is how many histories' listings a daemon remembers.
 const maxIndexes = 256
 
-// indexes spare an open dashboard the listing of a whole history at each refresh.
+// indexes caches the listings of histories, so that an open dashboard does not list a whole history at each refresh.
 type indexes struct {
 	mu  sync.Mutex
 	all map[[2]string]*index // by the archive's ID and the VM
@@ -86,7 +86,8 @@ func branchOf(id archive.Branch, author, own archive.Author) client.Branch {
 	if b.Own {
 		author = own
 	}
-	if b.Created = author.Created; etcd.ValidName(author.Cluster) {
+	b.Created = author.Created
+	if etcd.ValidName(author.Cluster) {
 		b.Cluster = author.Cluster
 	}
 	b.Hosts = slices.DeleteFunc(slices.Clone(author.Hosts[:min(len(author.Hosts), 16)]), func(name string) bool { return !etcd.ValidName(name) })

@@ -19,7 +19,7 @@ import (
 	"tandem/internal/services/archive"
 )
 
-// verifyAgain is how soon a verification is repeated that has failed or was interrupted.
+// verifyAgain is the delay before a failed or interrupted verification is repeated.
 const verifyAgain = time.Hour
 
 // verifying is the work of a task that rehearses a restore.
@@ -28,7 +28,7 @@ type verifying struct {
 
 	Old    bool          `json:"old,omitempty"`   // it also restores an earlier moment
 	Counts time.Time     `json:"counts,omitzero"` // VM.Made, if the outcome counts for the VM's status
-	Keep   time.Duration `json:"keep,omitempty"`  // the VM's retention then
+	Keep   time.Duration `json:"keep,omitempty"`  // the VM's retention, if the outcome counts
 }
 
 // Verify begins to rehearse a restore: it reads all of a base, and replays the log up to a moment.
@@ -59,11 +59,11 @@ func (rw *Rewinder) beginVerify(ctx context.Context, vm string, q client.Moment,
 func (w *verifying) accept(ctx context.Context, r *tasks.Run) error {
 	r.SetResult(client.ArchiveJob{VM: w.Of, Time: w.At.Time})
 	if w.find(ctx) != nil {
-		return nil // that is the outcome, which the phase records
+		return nil // The phase fails with the same error, and records it as the outcome.
 	}
 	err := w.claim(ctx, r, registry.Need{})
 	if err != nil && r.Task().By == "" {
-		w.record(ctx, "", err) // nobody else would hear of it
+		w.record(ctx, "", err) // The verification was scheduled, so no user sees the error.
 	}
 	return err
 }
@@ -80,8 +80,9 @@ func (w *verifying) rehearse(ctx context.Context, r *tasks.Run) error {
 	if lacks != "" {
 		r.Warn("%s", lacks)
 	}
-	if w.record(ctx, lacks, err); err != nil {
-		return api.Refuse("%v", explain(err)) // as the outcome, which is not tried again
+	w.record(ctx, lacks, err)
+	if err != nil {
+		return api.Refuse("%v", explain(err)) // A refusal ends the task, whereas another error could be retried.
 	}
 	return nil
 }
@@ -157,7 +158,8 @@ func (rw *Rewinder) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 	return failed
 }
 
-// verifyIsDue has the first verification follow a VM's first base soon, and the others each other at an interval.
+// verifyIsDue reports whether to verify a VM's archive now. The first verification comes soon after the first base, and later
+// ones at the interval every.
 func verifyIsDue(r registry.ArchiveCheck, every time.Duration, base, now time.Time) bool {
 	again := min(every, verifyAgain)
 	switch {
