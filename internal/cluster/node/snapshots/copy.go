@@ -27,8 +27,8 @@ import (
 // snapshot asks the others in turn to fetch it, until one has done so.
 
 const (
-	ScanEvery  = time.Second      // a host checks for new snapshots and for hosts that came or went
-	RetryEvery = 15 * time.Second // it compares with the other hosts although nothing has changed
+	ScanEvery  = time.Second      // how often a host checks for new snapshots, and for hosts that came or went
+	RetryEvery = 15 * time.Second // how often it compares its snapshots with the other hosts' if nothing has changed
 
 	// rebootTime is how long the copies on a silent host still count. Without it each reboot in a
 	// larger cluster would cause third copies.
@@ -54,6 +54,7 @@ func (ct *Catalog) InventoryForPeer(context.Context) (registry.Inventory, error)
 	return ct.Inventory()
 }
 
+// Inventory lists this host's complete snapshots, by VM.
 func (ct *Catalog) Inventory() (registry.Inventory, error) {
 	dirs, err := os.ReadDir(filepath.Join(ct.local.State, local.SnapshotsDir))
 	all := registry.Inventory{}
@@ -101,10 +102,12 @@ func (c *copier) scan(ctx context.Context) error {
 	peers, reasons := c.askInventories(ctx, marks.View)
 	var alone []snapshotID
 	for vm, names := range ours {
-		_, withheld := marks.View.TaskOf(vm, client.TaskRewind) // it has a snapshot that it is about to delete
+		_, withheld := marks.View.TaskOf(vm, client.TaskRewind) // A rewind makes a snapshot that it soon deletes.
 		for _, name := range names {
 			id := snapshotID{vm, name}
-			if deleted, temporary := marks.Of(vm, name); !deleted && !temporary && !withheld && c.lacksCopy(marks.View, id) {
+			deleted, temporary := marks.Of(vm, name)
+			lasting := !deleted && !temporary && !withheld
+			if lasting && c.lacksCopy(marks.View, id) {
 				alone = append(alone, id)
 			}
 			c.catalog.recordDefinition(marks.View, id)

@@ -19,8 +19,9 @@ import (
 	"tandem/internal/host/snapshot"
 )
 
-// A snapshot is deleted by marking it in etcd (registry.SnapshotMark). From then on no host lists
-// or copies it. Each host removes its files and signs the mark, and the last one removes the mark.
+// A snapshot is deleted by marking it in etcd (registry.SnapshotMark). From then on no host lists or copies it. Each host removes
+// its files and then adds its name to the mark, and the last host removes the mark. So the mark outlasts every copy, and a host
+// that was down cannot bring a deleted snapshot back.
 
 // Delete deletes a snapshot at an operator's request.
 func (ct *Catalog) Delete(ctx context.Context, vm, name string) (struct{}, error) {
@@ -33,7 +34,8 @@ func (ct *Catalog) Delete(ctx context.Context, vm, name string) (struct{}, error
 		return struct{}{}, err
 	}
 	for _, f := range s.Fillings {
-		if t, runs := s.Task(f.Task); runs && f.Of == vm && f.Snapshot == name && !f.Whole && f.Over == "" {
+		inUse := f.Of == vm && f.Snapshot == name && !f.Whole && f.Over == ""
+		if t, runs := s.Task(f.Task); runs && inUse {
 			return struct{}{}, tasks.Conflict(ctx, t) // it opens the snapshot again in each phase
 		}
 	}
@@ -67,7 +69,7 @@ func (ct *Catalog) DropByName(ctx context.Context, vm, name string) error {
 	return ct.DropSnapshot(ctx, vm, at)
 }
 
-// DeleteHere marks the snapshot too, because an older daemon knows of one copy only.
+// DeleteHere removes this host's copy at another host's request. It marks the snapshot too, because an older daemon does not.
 func (ct *Catalog) DeleteHere(ctx context.Context, vm, name string) (struct{}, error) {
 	if err := checkNames(vm, name); err != nil {
 		return struct{}{}, err
@@ -134,7 +136,7 @@ func (ct *Catalog) SweepSnapshots(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if marks, err := c.SnapshotMarks(ctx, ""); err != nil || len(marks) == 0 { // the usual case needs no more
+	if marks, err := c.SnapshotMarks(ctx, ""); err != nil || len(marks) == 0 { // Usually there are none, and the records need not be read.
 		return err
 	}
 	ct.snaps.installing.Lock()

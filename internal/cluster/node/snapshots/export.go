@@ -26,8 +26,8 @@ import (
 	"tandem/internal/host/snapshot"
 )
 
-// An export has all that another cluster needs to make the VM again: the snapshot, the VM's
-// definition, and the files that the VM boots, under their hashes.
+// An export has all that another cluster needs to create the VM again: the snapshot, the VM's definition, and its boot files,
+// which are named by their hashes.
 
 // ServeExport answers with the stream of a snapshot, which it relays if another host has it.
 func (tf *Transfer) ServeExport(w http.ResponseWriter, r *http.Request) {
@@ -189,7 +189,7 @@ func (tf *Transfer) StoreImport(ctx context.Context, in *snapshot.Import, d *Def
 	return tf.KeepUnpacked(ctx, in, staging, d, done)
 }
 
-// KeepUnpacked keeps the boot files in a directory of Stage, and its snapshot unless that existed.
+// KeepUnpacked stores the boot files from a staging directory, and also the snapshot unless the cluster had it already.
 func (tf *Transfer) KeepUnpacked(ctx context.Context, in *snapshot.Import, staging string, d *Definition, done *client.Imported) (err error) {
 	in.Header.Definition = nil // Only what was checked is stored.
 	if d != nil {

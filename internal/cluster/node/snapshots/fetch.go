@@ -40,14 +40,14 @@ func NewTransfer(lh *local.Host, rc *records.Records, ps *peers.Peers, cache *bo
 	return tf
 }
 
-// incomingDir holds what is being received, among the VMs' directories of snapshots so that it is
-// on their file system. No VM can have this name, and replicas cannot write there.
+// incomingDir holds snapshots that are being received. It is next to the VMs' snapshot directories, so that it is on the same
+// file system. No VM can have this name, and replicas cannot write there.
 const incomingDir = "@incoming"
 
 // FetchSnapshot makes sure that this host has a whole snapshot, and fetches it from another host
 // if it does not. It returns when the copy is verified and durable.
 func (tf *Transfer) FetchSnapshot(ctx context.Context, vm, name string) error {
-	if err := tf.fetchLeaving(ctx, snapshotID{vm, name}, snapshot.SmallReserve); err != nil {
+	if err := tf.fetchWithReserve(ctx, snapshotID{vm, name}, snapshot.SmallReserve); err != nil {
 		return fmt.Errorf("copy the snapshot %s to %s: %w", name, tf.records.Self(), err)
 	}
 	return nil
@@ -64,7 +64,7 @@ func (tf *Transfer) FetchForPeer(ctx context.Context, vm, name string) (struct{}
 	if err := checkNames(vm, name); err != nil {
 		return struct{}{}, err
 	}
-	return struct{}{}, tf.fetchLeaving(ctx, snapshotID{vm, name}, snapshot.LargeReserve)
+	return struct{}{}, tf.fetchWithReserve(ctx, snapshotID{vm, name}, snapshot.LargeReserve)
 }
 
 // copying is the work of a task that gives its host a copy of a snapshot.
@@ -76,8 +76,8 @@ type copying struct {
 	Reserve snapshot.Reserve `json:"reserve"`
 }
 
-// fetchLeaving is FetchSnapshot with the space that must stay free.
-func (tf *Transfer) fetchLeaving(ctx context.Context, id snapshotID, reserve snapshot.Reserve) error {
+// fetchWithReserve is like FetchSnapshot, but leaves the given reserve of space free.
+func (tf *Transfer) fetchWithReserve(ctx context.Context, id snapshotID, reserve snapshot.Reserve) error {
 	self := tf.records.Self()
 	at, err := tf.catalog.FindSnapshot(ctx, id.vm, id.name)
 	if err != nil || at.Host == self {
@@ -174,7 +174,7 @@ func (tf *Transfer) ClearStaging() {
 	}
 }
 
-// installSnapshot makes what was unpacked a snapshot of a VM. snapshotState.installing is held.
+// installSnapshot turns the unpacked files into a snapshot of a VM. The caller holds snapshotState.installing.
 func (tf *Transfer) installSnapshot(in *snapshot.Import, staging, vm string) error {
 	files, err := os.ReadDir(staging)
 	for _, f := range files { // The directory stays ours, so that no replica can put links into it.

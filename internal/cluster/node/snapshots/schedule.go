@@ -22,9 +22,12 @@ import (
 	"tandem/internal/host/snapshot"
 )
 
-// Snapshots by schedule are taken by the host of the VM's primary. The record has the name of one
-// before it is begun, so none is forgotten, and only those that it names are deleted as newer ones
-// come.
+// The host of a VM's primary takes its scheduled snapshots. A snapshot's name is added to the schedule's record before the
+// snapshot is begun, so a crash cannot leave one that the schedule does not know.
+//
+// The rule for deleting: a schedule deletes only snapshots that its record names, and only once Keep newer ones are complete and
+// at least as safe against the loss of a host (outdated). For a host that does not answer, it relies on that host's last
+// inventory in etcd. If there is none and the host may return, it deletes nothing.
 
 // Scheduler takes snapshots by schedule.
 type Scheduler struct {
@@ -32,7 +35,7 @@ type Scheduler struct {
 	records *records.Records
 	catalog *Catalog
 	take    func(ctx context.Context, vm string, number uint64) error
-	keeping busy
+	taking  busy
 }
 
 // NewScheduler connects a Scheduler to the parts that it uses.
@@ -44,7 +47,7 @@ const (
 	LeastEvery = time.Minute
 	MostEvery  = 366 * 24 * time.Hour
 	mostKeep   = 1000
-	againAfter = 10 * time.Minute // one was given up
+	againAfter = 10 * time.Minute // the delay after a snapshot has failed
 )
 
 // Set gives a VM a schedule of snapshots.
@@ -96,26 +99,34 @@ func (sc *Scheduler) KeepSnapshots(ctx context.Context, c *etcd.Client, s *regis
 	for _, v := range s.VMs {
 		r, in := s.Schedule(v), observe.InstanceOf(s, v)
 		_, waits := tasks.InTheWay(s, Locks(v.Name))
-		if r == nil || waits || now.Before(r.Next) || v.Deleted || in.Primary != (cluster.Copy{Host: sc.records.Self(), State: cluster.Running}) || in.Count(cluster.Cloning, cluster.Syncing) > 0 || !sc.keeping.Begin(v.Name) {
+		if r == nil || waits || now.Before(r.Next) || v.Deleted {
+			continue
+		}
+		runsHere := in.Primary == cluster.Copy{Host: sc.records.Self(), State: cluster.Running}
+		gettingBackup := in.Count(cluster.Cloning, cluster.Syncing) > 0
+		if !runsHere || gettingBackup {
+			continue
+		}
+		if !sc.taking.Begin(v.Name) {
 			continue
 		}
 		number := uint64(now.UnixMilli())
 		r.Next = nextDue(r.Next, time.Duration(r.Every)*time.Second, now)
 		r.Taken = append(slices.Clone(r.Taken), snapshot.Name(number))
 		if err := c.SaveSchedule(ctx, s, v.Name, r); err != nil {
-			sc.keeping.End(v.Name)
+			sc.taking.End(v.Name)
 			failed = errors.Join(failed, err)
 			continue
 		}
 		sc.local.Go(func() {
-			defer sc.keeping.End(v.Name)
+			defer sc.taking.End(v.Name)
 			sc.takeScheduled(ctx, v, number)
 		})
 	}
 	return failed
 }
 
-// busy are VMs of which a scheduled snapshot is being taken here: a second one would end the first.
+// busy is the set of VMs of which this host is taking a scheduled snapshot. A second snapshot would abort the first.
 type busy struct {
 	mu  sync.Mutex
 	vms map[string]bool
@@ -158,7 +169,7 @@ func (sc *Scheduler) takeScheduled(ctx context.Context, v client.VM, number uint
 		time.Sleep(local.Tick)
 	}
 	trouble := sc.take(ctx, v.Name, number)
-	if trouble == nil { // Older snapshots are on two hosts, and are not given up for one that is not yet.
+	if trouble == nil { // Older snapshots have two copies, so wait for the second copy of this one before deleting any.
 		sc.catalog.awaitCopy(ctx, v.Name, snapshot.Name(number))
 	}
 	err := sc.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
@@ -181,7 +192,7 @@ func (sc *Scheduler) takeScheduled(ctx context.Context, v client.VM, number uint
 	}
 }
 
-// thin deletes the snapshots of a schedule that newer ones have replaced, and returns the names of those that are left.
+// thin deletes the scheduled snapshots that newer ones have replaced, and returns the names of those that are left.
 func (sc *Scheduler) thin(ctx context.Context, c *etcd.Client, s *registry.Snapshot, vm string, taken []string, keep int) []string {
 	list, silent, err := sc.catalog.snapshotsOfAll(ctx, vm)
 	if err != nil {
@@ -224,9 +235,9 @@ func addSilentCopies(list []client.SnapshotInfo, vm string, silent []client.Node
 	return true
 }
 
-// outdated parts the snapshots that a schedule has taken. A snapshot is old once keep newer ones are
-// at least as safe: they are on two hosts, or on the only host that has it. One that no host has was
-// given up, or deleted by somebody, unless a host is silent that may have it.
+// outdated divides a schedule's snapshots into those that stay and those to delete. A snapshot is deleted once keep newer ones are
+// at least as safe: each is on two hosts, or on the only host that has the old snapshot. A snapshot that no host lists has failed
+// or was deleted, so it is forgotten, unless a host is silent and may have it.
 func outdated(taken []string, there []client.SnapshotInfo, silent bool, keep int) (left []string, old []client.SnapshotInfo) {
 	twice, once := 0, map[string]int{} // newer snapshots that stay: on two hosts, and by their only host
 	for _, name := range slices.Backward(taken) {

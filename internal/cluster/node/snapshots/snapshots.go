@@ -25,8 +25,8 @@ import (
 	"tandem/internal/host/snapshot"
 )
 
-// A snapshot is taken on the host of the VM's backup, mostly, and then copied to a second host
-// (copy.go). Snapshots stay when the VM is deleted.
+// A snapshot is usually taken on the host of the VM's backup, and is then copied to a second host (copy.go). Snapshots stay when
+// the VM is deleted.
 
 // Catalog lists, takes and deletes snapshots.
 type Catalog struct {
@@ -54,7 +54,7 @@ func (ct *Catalog) allSnapshots(ctx context.Context, vm string) ([]client.Snapsh
 	return list, err
 }
 
-// snapshotsOfAll also returns the hosts that were silent, which may have more.
+// snapshotsOfAll is like List, but also returns the hosts that did not answer, which may have more snapshots.
 func (ct *Catalog) snapshotsOfAll(ctx context.Context, vm string) (list []client.SnapshotInfo, silent []client.Node, err error) {
 	if !etcd.ValidName(vm) {
 		return nil, nil, api.NotFound("VM", vm)
@@ -68,22 +68,24 @@ func (ct *Catalog) snapshotsOfAll(ctx context.Context, vm string) (list []client
 		return nil, nil, err
 	}
 	for _, a := range peers.AskEach[[]client.SnapshotInfo](ctx, ct.peers, marks.View, "vms/"+url.PathEscape(vm)+"/snapshots") {
-		if all = append(all, a.Value...); a.Err != nil {
+		all = append(all, a.Value...)
+		if a.Err != nil {
 			silent = append(silent, a.Peer)
 		}
 	}
 	list = []client.SnapshotInfo{}
 	for _, s := range mergeCopies(all) {
-		var deleted bool
-		if deleted, s.Temporary = marks.Of(vm, s.Name); !deleted {
+		deleted, temporary := marks.Of(vm, s.Name)
+		s.Temporary = temporary
+		if !deleted {
 			list = append(list, s)
 		}
 	}
 	return list, silent, nil
 }
 
-// mergeCopies makes one entry of all that hosts report about each snapshot, the oldest snapshot
-// first. The first whole copy gives the entry its Host.
+// mergeCopies merges the hosts' reports into one entry for each snapshot, oldest first. The entry's Host is that of the first
+// complete copy.
 func mergeCopies(all []client.SnapshotInfo) (list []client.SnapshotInfo) {
 	slices.SortStableFunc(all, func(a, b client.SnapshotInfo) int { return strings.Compare(a.Name, b.Name) })
 	for _, s := range all {
@@ -115,7 +117,7 @@ func (ct *Catalog) snapshotsHere(ctx context.Context, vm string) ([]client.Snaps
 	if !etcd.ValidName(vm) {
 		return nil, api.NotFound("VM", vm)
 	}
-	now := ct.snapshotUnderWay(vm) // before the files are listed, so that one that ends meanwhile is not missed
+	now := ct.snapshotUnderWay(vm) // This comes before listing the files, so that a snapshot that completes meanwhile is not missed.
 	if _, runs := ct.table.ReplicaOf(vm); !runs {
 		now = cmp.Or(ct.takenByTask(ctx, vm), now)
 	}
@@ -126,7 +128,7 @@ func (ct *Catalog) snapshotsHere(ctx context.Context, vm string) ([]client.Snaps
 	if len(whole) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, peers.PeerTime/2)
 		defer cancel()
-		ct.reportInventory(ctx) // so that a copy that somebody has seen is known if this host fails now
+		ct.reportInventory(ctx) // Every copy that a user has seen must be known to the others, in case this host fails now.
 	}
 	list := []client.SnapshotInfo{}
 	for _, s := range whole {
@@ -177,15 +179,15 @@ func (ct *Catalog) FindSnapshot(ctx context.Context, vm, name string) (client.Sn
 	return list[i], nil
 }
 
-// keepTime is how long no host may know of a snapshot that was asked for.
-const keepTime = time.Minute
+// unreportedTime is how long AwaitSnapshot waits while no host reports the snapshot.
+const unreportedTime = time.Minute
 
-// Locks are those of a task that takes a snapshot of a VM. A second snapshot would end the first.
+// Locks returns the locks of a task that takes a snapshot of a VM. They exclude a second snapshot, which would abort the first.
 func Locks(vm string) registry.Locks { return registry.Locks{Changes: vm + "/snapshot", Reads: vm} }
 
 // AwaitSnapshot waits until a snapshot that was begun is whole.
 func (ct *Catalog) AwaitSnapshot(ctx context.Context, vm, name string, progress func(client.Progress)) (client.SnapshotInfo, error) {
-	for known := time.Now(); time.Since(known) < keepTime; {
+	for known := time.Now(); time.Since(known) < unreportedTime; {
 		list, _ := ct.allSnapshots(ctx, vm)
 		for _, s := range list {
 			switch {

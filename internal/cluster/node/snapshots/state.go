@@ -72,7 +72,7 @@ func (s *snapshotState) cancelFetch(id snapshotID) {
 	}
 }
 
-// setTrouble records why a snapshot has no second copy, and reports whether that is news.
+// setTrouble records why a snapshot has no second copy, and reports whether no reason was recorded before.
 func (s *snapshotState) setTrouble(id snapshotID, why string) (first bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

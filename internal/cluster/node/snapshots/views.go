@@ -12,7 +12,7 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// What the list of snapshots says of work in progress is a view of the tasks.
+// The list of snapshots takes its information about work in progress from the tasks.
 
 // describeCopy adds the progress of a second copy to the entry of a snapshot.
 func describeCopy(s *registry.Snapshot, vm string, info *client.SnapshotInfo) {
@@ -23,7 +23,7 @@ func describeCopy(s *registry.Snapshot, vm string, info *client.SnapshotInfo) {
 	info.CopyingTo, info.Progress = t.Host, t.Progress
 }
 
-// takenByTask returns the snapshot that a task takes here of a VM that is off, or that the last one has failed to take.
+// takenByTask returns the snapshot that a task on this host is taking of a VM that is off, or that the newest such task has failed to take.
 func (ct *Catalog) takenByTask(ctx context.Context, vm string) *client.SnapshotInfo {
 	c, err := ct.records.Connected()
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 const (
 	// keepTime is how long a task is listed after it has ended.
 	keepTime = 7 * 24 * time.Hour
-	// keptTasks bounds the ended tasks that somebody has asked for, and apart from them those of the cluster itself.
+	// keptTasks limits the number of listed tasks. It applies separately to the tasks of users and to those of the cluster itself.
 	keptTasks = 500
 )
 
@@ -43,13 +43,14 @@ func (rn *Runner) List(ctx context.Context, query url.Values) ([]client.Task, er
 	return list, err
 }
 
-// expire parts the tasks that are kept from those that are too old or too many.
+// expire divides the tasks into those that are kept, and those that are too old or too many.
 func expire(all []registry.Task, now time.Time) (kept, old []client.Task) {
 	slices.SortFunc(all, func(a, b registry.Task) int { return b.Ended.Compare(a.Ended) })
 	count := map[bool]int{}
 	for _, t := range all {
 		asked := t.By != ""
-		if count[asked]++; t.Over() && (count[asked] > keptTasks || now.Sub(t.Ended) > keepTime) {
+		count[asked]++
+		if t.Over() && (count[asked] > keptTasks || now.Sub(t.Ended) > keepTime) {
 			old = append(old, t.Task)
 		} else {
 			kept = append(kept, t.Task)
@@ -58,7 +59,7 @@ func expire(all []registry.Task, now time.Time) (kept, old []client.Task) {
 	return kept, old
 }
 
-// prune forgets old tasks. What it misses goes when the next task ends.
+// prune deletes the records of old tasks. After an error, it tries again when the next task ends.
 func (rn *Runner) prune(ctx context.Context) {
 	if c, err := rn.records.Connected(); err == nil {
 		all, _ := c.Tasks(ctx)
@@ -81,7 +82,7 @@ func (rn *Runner) read(ctx context.Context, id string) (c *etcd.Client, t regist
 	return c, t, err
 }
 
-// Get returns a task. The host that runs it knows its progress better than the record does.
+// Get returns a task. If this host runs the task, the progress is newer than that in the record.
 func (rn *Runner) Get(ctx context.Context, id string) (client.Task, error) {
 	_, t, err := rn.read(ctx, id)
 	if r, runs := rn.runs.Load(id); runs && t.State == client.TaskRunning {
@@ -89,7 +90,9 @@ func (rn *Runner) Get(ctx context.Context, id string) (client.Task, error) {
 		t.Phase, t.Doing, t.Progress, t.Left = now.Phase, now.Doing, now.Progress, now.Left
 	}
 	s := rn.records.Newest()
-	if h, _ := s.Node(t.Host); err == nil && !t.Over() && t.Host != rn.records.Self() && !h.Witness && !s.Alive[t.Host].Tasks {
+	h, _ := s.Node(t.Host)
+	hostIsDown := t.Host != rn.records.Self() && !h.Witness && !s.Alive[t.Host].Tasks
+	if err == nil && !t.Over() && hostIsDown {
 		t.Doing, t.Progress, t.Left = "waiting for "+t.Host+", which is down", client.Progress{}, 0
 	}
 	return t.Task, err
@@ -116,7 +119,8 @@ func (rn *Runner) Wait(ctx context.Context, id string, query url.Values) (client
 
 func (rn *Runner) await(ctx context.Context, id string) (t client.Task, err error) {
 	err = Poll(ctx, func() (done bool, err error) {
-		if t, err = rn.Get(ctx, id); client.Missing(err) {
+		t, err = rn.Get(ctx, id)
+		if client.Missing(err) {
 			return false, err
 		}
 		return t.Over(), nil
@@ -124,11 +128,12 @@ func (rn *Runner) await(ctx context.Context, id string) (t client.Task, err erro
 	return t, err
 }
 
-// Cancel has a task undone, if the caller could have begun it.
+// Cancel asks for a task to be undone. The caller needs the role that was needed to begin the task.
 func (rn *Runner) Cancel(ctx context.Context, id string) (client.Task, error) {
 	for {
 		c, t, err := rn.read(ctx, id)
-		switch err = cmp.Or(err, api.Need(ctx, t.Role)); {
+		err = cmp.Or(err, api.Need(ctx, t.Role))
+		switch {
 		case err != nil, t.State == client.TaskUndoing, t.State == client.TaskCancelled:
 			return t.Task, err
 		case t.Over():

@@ -12,7 +12,7 @@ import (
 	"tandem/internal/cluster/api"
 )
 
-// attendedKinds are those of Attend, with the roles that their operations need.
+// attendedKinds are the kinds of task that Attend runs, with the role that each needs.
 var attendedKinds = map[client.TaskKind]client.Role{
 	client.TaskSnapshotExport:  client.Admin,
 	client.TaskFileCopy:        client.Operate,
@@ -22,19 +22,19 @@ var attendedKinds = map[client.TaskKind]client.Role{
 // IsAttended reports whether the tasks of a kind end with their daemon.
 func IsAttended(kind client.TaskKind) bool { _, is := attendedKinds[kind]; return is }
 
-// briefTime is how long the cluster's own work may take without being listed.
+// briefTime is how long work that no user has asked for may run before it is listed as a task.
 const briefTime = time.Second
 
 // attended is the Work of Attend. After a restart of the daemon it is the zero value.
 type attended struct {
 	cancel context.CancelCauseFunc
 	ended  chan struct{}
-	err    error // once ended is closed
+	err    error // valid once ended is closed
 	run    atomic.Pointer[Run]
 }
 
-// Attend calls do, and shows that as a task, which can be cancelled. It is for work that another daemon must not continue,
-// or that has to go on without etcd. The work never waits for its record.
+// Attend calls do, and lists the call as a task that can be cancelled. Use it for work that another daemon must not continue,
+// or that has to go on without etcd. The work never waits for the task's record to be written.
 func (rn *Runner) Attend(ctx context.Context, q Request, do func(context.Context, func(client.Progress)) error) error {
 	work, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -54,7 +54,8 @@ func (rn *Runner) Attend(ctx context.Context, q Request, do func(context.Context
 			rn.local.Log.Warn("work goes on without a task", "work", q.Text, "err", err)
 		}
 	})
-	if w.err = do(work, w.report); w.err != nil {
+	w.err = do(work, w.report)
+	if w.err != nil {
 		w.err = cmp.Or(context.Cause(work), w.err)
 	}
 	return w.err

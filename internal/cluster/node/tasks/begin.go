@@ -23,7 +23,7 @@ const (
 	maxRunning = 1000
 	// acceptTime is how long the acceptance of a request may take.
 	acceptTime = 2 * time.Minute
-	// conflictTime is how long a request waits for a task that is in its way, which may be just about to end.
+	// conflictTime is how long a request waits for a conflicting task, which may be just about to end.
 	conflictTime = 5 * time.Second
 )
 
@@ -31,17 +31,17 @@ const (
 type Request struct {
 	Kind   client.TaskKind
 	VM, Of string
-	Made   time.Time // of the VM, if the task is to end with it
+	Made   time.Time // the VM's creation time, if the task is to be cancelled when that VM is deleted
 	Text   string
 	Locks  registry.Locks
 	Work   Work
-	Role   client.Role // that it has needed, if that is more than its kind does
-	// Accept runs once the task is recorded, and before its first phase. It claims what the task needs, and does what the
-	// client must see when it has its answer. If it fails, it has changed nothing, and the task is forgotten.
+	Role   client.Role // the role that the request has needed, if that is higher than Kind.Role
+	// Accept runs after the task is recorded and before its first phase. It reserves what the task needs, and does whatever must be
+	// done before the client gets its answer. If it fails, it must have changed nothing, and the task's record is deleted.
 	Accept func(ctx context.Context, r *Run) error
 }
 
-// Begin starts a task for whoever asks in ctx, or says why it is refused.
+// Begin starts a task on behalf of the user in ctx, or returns the reason for refusing it.
 func (rn *Runner) Begin(ctx context.Context, q Request) (client.Task, error) {
 	id, err := api.TaskID(ctx)
 	if err != nil {
@@ -67,7 +67,7 @@ func (rn *Runner) Begin(ctx context.Context, q Request) (client.Task, error) {
 	return r.Task().Task, nil
 }
 
-// Do is Begin for a caller that needs the task's outcome.
+// Do is like Begin, but waits for the task to end, and returns its error.
 func (rn *Runner) Do(ctx context.Context, q Request) error {
 	t, err := rn.Begin(ctx, q)
 	if err == nil {
@@ -76,7 +76,7 @@ func (rn *Runner) Do(ctx context.Context, q Request) error {
 	return cmp.Or(err, t.Err())
 }
 
-// Repeats reports whether a task is doing the same work already, and names it to the client.
+// Repeats reports whether a running task is already doing the same work. If so, it gives that task's ID to the client.
 func Repeats(ctx context.Context, s *registry.Snapshot, kind client.TaskKind, w Work) bool {
 	work, _ := json.Marshal(w) // Begin reports the error
 	t, found := s.FindTask(func(t registry.Task) bool {
@@ -115,7 +115,7 @@ func (r *Run) accept(ctx context.Context, accept func(context.Context, *Run) err
 	return r.enter(ctx, r.work.Phases()[0])
 }
 
-// record enters a task that no other is in the way of.
+// record stores a new task, once no other task conflicts with it.
 func (rn *Runner) record(ctx context.Context, t registry.Task) (*etcd.Client, error) {
 	for end := time.Now().Add(conflictTime); ; {
 		c, s, err := rn.records.Load(ctx)
@@ -143,12 +143,12 @@ func (rn *Runner) record(ctx context.Context, t registry.Task) (*etcd.Client, er
 	}
 }
 
-// InTheWay returns a task that conflicts with some locks. What the cluster has begun by itself is in nobody's way.
+// InTheWay returns a task whose locks conflict with l. It ignores tasks that the cluster has begun by itself, so these block nobody.
 func InTheWay(s *registry.Snapshot, l registry.Locks) (registry.Task, bool) {
 	return s.FindTask(func(t registry.Task) bool { return t.By != "" && t.Conflict(l) })
 }
 
-// Conflict refuses a request that a task is in the way of.
+// Conflict returns the error for a request that conflicts with the task t.
 func Conflict(ctx context.Context, t registry.Task) error {
 	err := fmt.Errorf("another task is in the way (%s): wait for it with 'tandem task wait %s', or cancel it", t.Text, t.ID)
 	if !t.Within(api.Who(ctx).Scope) {
@@ -157,5 +157,5 @@ func Conflict(ctx context.Context, t registry.Task) error {
 	return client.Failure{Code: http.StatusConflict, Reason: client.TaskConflict, Err: err}
 }
 
-// clip bounds a text for a record.
+// clip truncates a text to the length that a record may hold.
 func clip(text string) string { return fmt.Sprintf("%.1000s", text) }

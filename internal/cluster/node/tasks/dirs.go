@@ -26,13 +26,14 @@ func (r *Run) Dir(parent string) string {
 	return filepath.Join(r.runner.local.State, parent, dirPrefix+r.ID)
 }
 
-// EmptyDir makes that directory, without what an earlier try has left in it.
+// EmptyDir creates the directory that Dir returns, and removes whatever an earlier attempt has left in it.
 func (r *Run) EmptyDir(parent string) (string, error) {
 	dir := r.Dir(parent)
 	return dir, errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700), atomicfile.SyncDir(filepath.Dir(dir)))
 }
 
-// removeDirs does not wait for a drive that hangs, because a move away from that drive has to end too.
+// removeDirs removes a task's directories. It does not wait for a drive that hangs, because a task that moves a VM away from
+// that drive must be able to end.
 func (rn *Runner) removeDirs(id string) {
 	done := make(chan struct{})
 	go func() {
@@ -55,8 +56,8 @@ func (rn *Runner) sweepDirs(ctx context.Context) {
 		entries, _ := os.ReadDir(filepath.Join(rn.local.State, parent))
 		_ = rn.records.Retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error { // it fails only when the daemon stops
 			for _, e := range entries {
-				id, is := strings.CutPrefix(e.Name(), dirPrefix)
-				if t, _ := s.Task(id); is && t.Host != rn.records.Self() {
+				id, isTaskDir := strings.CutPrefix(e.Name(), dirPrefix)
+				if t, _ := s.Task(id); isTaskDir && t.Host != rn.records.Self() {
 					rn.removeDirs(id)
 				}
 			}

@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	// awayTime is how long a task waits for its daemon. After that it is undone unless it has committed, because its VM has gone on.
+	// awayTime is how long a task waits for its daemon to return. After that it is undone, unless it has committed, because its VM
+	// has changed too much.
 	awayTime = 10 * time.Minute
 	// maxRestarts keeps a phase that crashes its daemon from doing so for ever.
 	maxRestarts = 5
 )
 
-// Keep takes up the tasks that are this host's to do, and passes on cancellations.
+// Keep resumes the tasks that this host is responsible for, and interrupts the running tasks that were cancelled.
 func (rn *Runner) Keep(ctx context.Context, s *registry.Snapshot, now time.Time) {
 	rn.swept.Do(func() { rn.local.Go(func() { rn.sweepDirs(ctx) }) })
 	for _, t := range s.Tasks {
@@ -42,13 +43,15 @@ func deletion(s *registry.Snapshot, t registry.Task) error {
 	return nil
 }
 
-// takeUp decides whether this host takes up a task that it is not running, and returns the record to go on with.
+// takeUp decides whether this host resumes a task that it is not running, and returns the record with which the task continues.
 func (rn *Runner) takeUp(s *registry.Snapshot, t registry.Task, now time.Time) (_ registry.Task, ours bool) {
 	self, portable := rn.records.Self(), rn.kinds[t.Kind].Portable
 	h, member := s.Node(t.Host)
 	late, why := now.Sub(t.Updated) > awayTime, cmp.Or(cancellation(t), deletion(s, t))
 	gone := !member || h.Dead != ""
-	expired := !t.Committed && (!portable || rn.kinds[t.Kind].Expires) && (late || t.Restarts >= maxRestarts)
+	canExpire := !t.Committed && (!portable || rn.kinds[t.Kind].Expires)
+	expired := canExpire && (late || t.Restarts >= maxRestarts)
+	mayBeAccepting := t.Step == "" && h.Witness // A witness has no heartbeat, so it looks down while it accepts a request.
 	switch {
 	case t.Generation != s.Identity.Generation: // The task may have ended long ago, so even undoing it could destroy data.
 		t.Error = "the cluster's records were rolled back, so the task was dropped: check the VM, and ask again"
@@ -59,7 +62,7 @@ func (rn *Runner) takeUp(s *registry.Snapshot, t registry.Task, now time.Time) (
 	case t.Host == self:
 	case !s.Alive[self].Tasks, s.Alive[t.Host].Tasks:
 		return t, false
-	case portable && !expired && (t.Step != "" || !h.Witness): // A witness has no heartbeat, and may be accepting the request just now.
+	case portable && !expired && !mayBeAccepting:
 		t.Need = registry.Need{}
 	case gone, portable && expired, late && !t.Committed, why != nil && !h.Witness:
 		why, t.Need = cmp.Or(why, fmt.Errorf("%s was lost before it had finished the task: try again", t.Host)), registry.Need{}

@@ -19,7 +19,7 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// settleTime is how long a task that was interrupted tries again after errors. A store or a network may start after the daemon.
+// settleTime is how long a resumed task retries after errors, because a store or the network may come up later than the daemon.
 const settleTime = time.Minute
 
 // run works on a task until it has ended or gone to another host, or the daemon stops.
@@ -59,7 +59,7 @@ func (r *Run) advance(ctx context.Context) error {
 	return r.end(ctx, client.TaskDone)
 }
 
-// enter makes a phase the one that is due, on the host of the task's claim, unless the task was cancelled.
+// enter records p as the next phase, on the host on which the task has reserved space. A cancelled task is undone instead.
 func (r *Run) enter(ctx context.Context, p Phase) error {
 	return r.save(ctx, func(t *registry.Task) {
 		t.Step, t.Restarts = p.Name, 0
@@ -79,7 +79,7 @@ func cancellation(t registry.Task) error {
 	return Cancelled("the task was cancelled (by " + t.CancelledBy + ")")
 }
 
-// giveUp has a task undone, unless that has begun.
+// giveUp puts a task into the state in which it is undone, unless it is in that state already.
 func giveUp(t *registry.Task, why error) {
 	if t.State == client.TaskUndoing {
 		return
@@ -91,7 +91,7 @@ func giveUp(t *registry.Task, why error) {
 	}
 }
 
-// do runs a phase, while its progress is recorded and its room is watched.
+// do runs a phase. Meanwhile it records the progress and watches the free space.
 func (r *Run) do(ctx context.Context, p Phase) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
@@ -100,25 +100,30 @@ func (r *Run) do(ctx context.Context, p Phase) error {
 	r.change(func(*registry.Task) { r.abort = abort })
 	watchers.Go(func() { r.report(ctx) })
 	watchers.Go(func() { r.guardRoom(ctx) })
-	if r.Show(ctx, p.Name, p.Doing); ctx.Err() != nil {
+	r.Show(ctx, p.Name, p.Doing)
+	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if err := local.RetryWhile(ctx, r.mayPass, func() error { return p.Do(ctx, r) }); err != nil {
+	if err := local.RetryWhile(ctx, r.shouldRetry, func() error { return p.Do(ctx, r) }); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	r.breakpoint(ctx, "after-"+p.Name)
 	return nil
 }
 
-// mayPass reports whether a phase is repeated after an error.
-func (r *Run) mayPass(err error) bool {
+// shouldRetry reports whether a phase is repeated after an error.
+func (r *Run) shouldRetry(err error) bool {
+	if records.Silent(err) || errors.Is(err, etcd.ErrChanged) {
+		return true
+	}
 	f, answered := errors.AsType[client.Failure](err)
-	final := answered && f.Code != http.StatusBadGateway && f.Code != http.StatusServiceUnavailable ||
-		errors.As(err, new(Cancelled)) || errors.Is(err, records.ErrForgotten) || errors.Is(err, syscall.ENOSPC)
-	return records.Silent(err) || errors.Is(err, etcd.ErrChanged) || !final && time.Since(r.resumed) < settleTime
+	refused := answered && f.Code != http.StatusBadGateway && f.Code != http.StatusServiceUnavailable
+	unwanted := errors.As(err, new(Cancelled)) || errors.Is(err, records.ErrForgotten)
+	final := refused || unwanted || errors.Is(err, syscall.ENOSPC)
+	return !final && time.Since(r.resumed) < settleTime
 }
 
-// interrupt ends the present phase if there is a reason.
+// interrupt aborts the present phase, unless why is nil.
 func (r *Run) interrupt(why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,10 +134,10 @@ func (r *Run) interrupt(why error) {
 
 // report records the progress, and that the task's host is still working on it.
 func (r *Run) report(ctx context.Context) {
-	told := r.Task()
+	recorded := r.Task()
 	local.Every(ctx, time.Second, func() {
-		if t := r.Task(); t.Progress != told.Progress || t.Doing != told.Doing || time.Since(t.Updated).Abs() > time.Minute {
-			told = t
+		if t := r.Task(); t.Progress != recorded.Progress || t.Doing != recorded.Doing || time.Since(t.Updated).Abs() > time.Minute {
+			recorded = t
 			r.interrupt(r.update(ctx, func(*registry.Task) {}))
 		}
 	})
@@ -141,8 +146,8 @@ func (r *Run) report(ctx context.Context) {
 func (r *Run) undo(ctx context.Context) error {
 	r.breakpoint(ctx, "in-undo")
 	r.runner.removeDirs(r.ID) // first, because space may be short
-	passes := func(err error) bool { return !errors.Is(err, ErrTooLate) && !errors.As(err, new(client.Failure)) }
-	switch err := local.RetryWhile(ctx, passes, func() error { return r.work.Undo(ctx, r) }); {
+	retryable := func(err error) bool { return !errors.Is(err, ErrTooLate) && !errors.As(err, new(client.Failure)) }
+	switch err := local.RetryWhile(ctx, retryable, func() error { return r.work.Undo(ctx, r) }); {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, ErrTooLate) && !r.Task().Committed:

@@ -22,17 +22,17 @@ import (
 	"tandem/internal/host/snapshot"
 )
 
-// Room decides whether a host has the space and the memory for a task, beside its VMs and its other tasks.
+// Room decides whether a host has the space and the memory for a task, in addition to its VMs and its other tasks.
 type Room struct {
 	local   *local.Host
 	records *records.Records
 	peers   *peers.Peers
 
-	claiming sync.Mutex // held from the check of a claim until it is recorded
+	claiming sync.Mutex // held from checking a reservation until it is recorded
 }
 
-// Claim replaces the task's claim, or refuses it if its host lacks the room. The task's next phase runs on that host.
-// A host of an older release takes neither claims nor tasks.
+// Claim reserves space and memory for the task, instead of its earlier reservation. It fails if n.Host lacks them. The task's next
+// phase runs on that host, unless the host runs an older release, which knows neither reservations nor tasks.
 func (r *Run) Claim(ctx context.Context, n registry.Need) error {
 	rm := r.runner.Room
 	rm.claiming.Lock()
@@ -57,12 +57,12 @@ func (r *Run) Claim(ctx context.Context, n registry.Need) error {
 	return r.save(ctx, func(t *registry.Task) { t.Need = n })
 }
 
-// Release gives up the task's claim on its host.
+// Release gives up the task's reservation on its host, but keeps those in stores.
 func (r *Run) Release() {
 	r.change(func(t *registry.Task) { t.Need = registry.Need{Stores: t.Need.Stores} })
 }
 
-// Check refuses what a task is about to claim on this host.
+// Check fails if this host lacks the space or the memory that a task is about to reserve.
 func (rm *Room) Check(ctx context.Context, id string, n registry.Need) (struct{}, error) {
 	_, s, err := rm.records.Load(ctx)
 	if err == nil {
@@ -71,14 +71,14 @@ func (rm *Room) Check(ctx context.Context, id string, n registry.Need) (struct{}
 	return struct{}{}, err
 }
 
-// use is what a host has promised.
+// use is what a host has reserved for its VMs and tasks.
 type use struct {
 	tasks  registry.Need
-	copies uint64 // of VMs
-	memory uint64 // of those, whether or not their guests have touched it yet
+	copies uint64 // the number of replicas that run here
+	memory uint64 // their memory in bytes, whether or not their guests have touched it yet
 }
 
-// useOf adds up the VMs of a host, and its tasks but one.
+// useOf adds up the VMs and the tasks of a host, without the task with the ID except.
 func useOf(s *registry.Snapshot, host, except string) (u use) {
 	for _, t := range s.Tasks {
 		if n := t.Unwritten(); n.Host == host && t.ID != except {
@@ -99,7 +99,7 @@ const (
 	headroomPercent = 4
 )
 
-// reserve is the space that must stay free, with a part of the headroom.
+// reserve returns the space that must stay free: the small reserve, and the headroom divided by divisor.
 func (u use) reserve(divisor uint64) snapshot.Reserve {
 	r := snapshot.SmallReserve
 	return snapshot.Reserve{Percent: r.Percent + min(u.copies, 1)*headroomPercent/divisor, Limit: r.Limit + u.copies*headroomBytes/divisor}
@@ -125,7 +125,7 @@ func (rm *Room) check(s *registry.Snapshot, id string, n registry.Need) error {
 	return api.Failf(http.StatusInsufficientStorage, "%s has no room for this task: %w", rm.records.Self(), err)
 }
 
-// checkSpace looks only at the file systems that a claim needs.
+// checkSpace checks the free space, but only on the file systems that n needs.
 func (rm *Room) checkSpace(n, others registry.Need, r snapshot.Reserve) error {
 	if n.Snapshots == 0 && n.Disks == 0 {
 		return nil
@@ -146,7 +146,7 @@ func (rm *Room) checkSpace(n, others registry.Need, r snapshot.Reserve) error {
 // guardEvery is how often a task that writes looks at the free space.
 const guardEvery = 50 * time.Millisecond
 
-// guardRoom gives a task up when half of the headroom is gone. Its claim is an estimate, and others write to the drive too.
+// guardRoom aborts a task when half of the headroom is used up. The task's reservation is only an estimate, and others write to the drive too.
 func (r *Run) guardRoom(ctx context.Context) {
 	rm, t := r.runner.Room, r.Task()
 	if t.Committed || t.Need.Snapshots+t.Need.Disks == 0 {

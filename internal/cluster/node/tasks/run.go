@@ -29,7 +29,7 @@ type Run struct {
 
 	mu    sync.Mutex
 	task  registry.Task
-	first sample                  // of the present phase
+	first sample                  // the first progress report of the present phase
 	abort context.CancelCauseFunc // ends the present phase
 }
 
@@ -51,7 +51,7 @@ func (r *Run) change(f func(*registry.Task)) {
 	f(&r.task)
 }
 
-// Show names the part of a phase that begins now.
+// Show displays the name of the step that begins now, within a phase.
 func (r *Run) Show(ctx context.Context, phase, doing string) {
 	r.change(func(t *registry.Task) {
 		t.Phase, t.Doing, t.Progress, t.Left, r.first = phase, clip(doing), client.Progress{}, 0, sample{}
@@ -69,7 +69,7 @@ func (r *Run) Progress(p client.Progress) {
 	})
 }
 
-// secondsLeft extrapolates from the bytes that were done in some time. It is 0 if that says too little.
+// secondsLeft estimates the remaining time from the bytes that were done in a period. It is 0 if there is too little data.
 func secondsLeft(p client.Progress, bytes uint64, in time.Duration) int64 {
 	if bytes == 0 || in < time.Second || p.Done >= p.Total {
 		return 0
@@ -86,7 +86,7 @@ func (r *Run) Warn(format string, args ...any) {
 	})
 }
 
-// Warnings adds several.
+// Warnings calls Warn for each text.
 func (r *Run) Warnings(texts []string) {
 	for _, text := range texts {
 		r.Warn("%s", text)
@@ -98,7 +98,7 @@ func (r *Run) SetResult(v any) {
 	r.change(func(t *registry.Task) { t.Result, _ = json.Marshal(v) }) // the API's types all have an encoding
 }
 
-// EndWith has the task undone if its VM, which exists by now, is deleted.
+// EndWith has the task undone if the VM is deleted. It is for a task whose VM did not exist yet when the task began.
 func (r *Run) EndWith(v client.VM) { r.change(func(t *registry.Task) { t.Made = v.Made }) }
 
 // Save records the Work in the middle of a phase.
@@ -114,17 +114,21 @@ func (r *Run) save(ctx context.Context, f func(*registry.Task)) error {
 
 var errLost = errors.New("another host has taken over the task")
 
-// update writes the task with a change, and waits for etcd as long as it takes. f sees the newest cancellation, and may be called again.
+// update applies f to the task and stores the result, waiting for etcd as long as necessary. f sees the newest cancellation,
+// and may be called more than once.
 func (r *Run) update(ctx context.Context, f func(*registry.Task)) error {
 	r.saving.Lock()
 	defer r.saving.Unlock()
 	return local.RetryWhile(ctx, func(err error) bool { return !errors.Is(err, errLost) }, func() error {
 		c, stored, err := r.runner.read(ctx, r.ID)
-		if client.Missing(err) || err == nil && (stored.Over() || stored.Host != r.runner.records.Self()) {
+		if client.Missing(err) {
 			return errLost
 		}
 		if err != nil {
 			return err
+		}
+		if stored.Over() || stored.Host != r.runner.records.Self() {
+			return errLost
 		}
 		apply := func(t *registry.Task) {
 			t.Revision, t.Generation, t.CancelledBy, t.Updated = stored.Revision, stored.Generation, stored.CancelledBy, time.Now().UTC()
@@ -139,20 +143,20 @@ func (r *Run) update(ctx context.Context, f func(*registry.Task)) error {
 	})
 }
 
-// Follow waits for work that others do. It calls look as Records.Await does, until that is done or fails.
-func (r *Run) Follow(ctx context.Context, look func(*registry.Snapshot) (done bool, err error)) error {
+// Follow waits for work that others do. It calls check after each change of the records, until check is done or fails.
+func (r *Run) Follow(ctx context.Context, check func(*registry.Snapshot) (done bool, err error)) error {
 	var failure error
 	err := r.runner.records.Await(ctx, func(s *registry.Snapshot) (done bool) {
-		done, failure = look(s.Clone())
+		done, failure = check(s.Clone())
 		return done || failure != nil
 	})
 	return cmp.Or(failure, err)
 }
 
-// Poll waits for what the records do not show. It calls look less and less often.
-func Poll(ctx context.Context, look func() (done bool, err error)) error {
+// Poll waits for something that the records do not show. It calls check at growing intervals, until check is done or fails.
+func Poll(ctx context.Context, check func() (done bool, err error)) error {
 	for began := time.Now(); ; {
-		if done, err := look(); done || err != nil {
+		if done, err := check(); done || err != nil {
 			return err
 		}
 		select {

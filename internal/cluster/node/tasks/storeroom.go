@@ -16,18 +16,18 @@ import (
 	"tandem/internal/host/nbd"
 )
 
-// checkStores refuses what a task is about to claim in stores. One that does not tell its space passes.
+// checkStores fails if a store lacks the space that a task is about to reserve. A server that does not report its space passes.
 func checkStores(ctx context.Context, s *registry.Snapshot, id string, n registry.Need) error {
 	ctx, cancel := context.WithTimeout(ctx, peers.PeerTime)
 	defer cancel()
 	for disk := range n.Stores {
-		_, _ = nbd.Probe(ctx, disk, nil) // a store answers with its last measurement, and then makes a new one
+		_, _ = nbd.Probe(ctx, disk, nil) // A store answers with its last measurement and then measures again, so ask twice.
 		time.Sleep(local.Tick)
 		found, err := nbd.Probe(ctx, disk, nil)
 		if err != nil {
 			return api.Failf(http.StatusServiceUnavailable, "the store of %s does not say how much space it has (%w): check that it runs, and try again", disk, err)
 		}
-		if found.Space.Size == 0 { // another NBD server never says
+		if found.Space.Size == 0 { // Other NBD servers don't report their space.
 			continue
 		}
 		kept := min(found.Space.Size/100*headroomPercent, headroomBytes)
@@ -44,12 +44,13 @@ func checkStores(ctx context.Context, s *registry.Snapshot, id string, n registr
 	return nil
 }
 
-// inStoreOf adds up what a claim needs in the store of a disk.
+// inStoreOf adds up the bytes that n needs in the store that has the given disk.
 func inStoreOf(disk string, n registry.Need) (sum uint64) {
 	store := specs.PlaceOf(client.Disk(disk))
 	for other, bytes := range n.Stores {
 		at := specs.PlaceOf(client.Disk(other))
-		if at.Disk = store.Disk; at == store {
+		at.Disk = store.Disk // Compare only the servers.
+		if at == store {
 			sum += bytes
 		}
 	}

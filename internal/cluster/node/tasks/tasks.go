@@ -7,8 +7,13 @@
 //	          refused
 //
 // A task is a record in etcd (registry.Task), which is written before anything else is changed. It names the host that does the
-// work and the phase that is due. That host enters a phase only by a compare-and-swap of the record, so it never passes a
-// cancellation, or a host that has taken the task over. The parts of the daemon register the kinds of task.
+// work and the phase that is due. The parts of the daemon register the kinds of task.
+//
+// The rule: a host enters a phase only by a compare-and-swap of the record. A cancellation and a takeover by another host change
+// the same record, so neither can be missed at the start of a phase. In particular, a task either is cancelled or commits, but
+// not both. A host may still be in the middle of a phase when another host takes over, so a phase that writes a VM's data must
+// also fence older attempts, as package disks does with epochs. After a rollback of the records, a task is dropped without being
+// undone, because it may have ended long ago.
 package tasks
 
 import (
@@ -37,7 +42,7 @@ type Work interface {
 // Phase is a step of a Work. After a crash it begins again, so it must cope with what it has already done.
 type Phase struct {
 	Name  string
-	Doing string // for people
+	Doing string // a description for users
 	Do    func(ctx context.Context, r *Run) error
 	// Commits says that the task cannot be cancelled from this phase on.
 	Commits bool
@@ -45,15 +50,15 @@ type Phase struct {
 
 // Kind describes the tasks of one kind.
 type Kind struct {
-	Role client.Role // that its operation needs
-	New  func() Work // makes the value into which a record is decoded
-	// Portable says that the task keeps nothing on its host, so another one continues it if that host is down.
+	Role client.Role // the role that is needed to begin or cancel such a task
+	New  func() Work // returns the value into which a task's record is decoded
+	// Portable says that the task keeps no files on its host, so another host continues it if that host is down.
 	Portable bool
 	// Expires says that a Portable task is given up after a long interruption, or after many, as all other tasks are.
 	Expires bool
 }
 
-// ErrTooLate is the answer of an Undo to a cancellation that the work has overtaken. The task then continues.
+// ErrTooLate is returned by Undo if the work has gone too far to be cancelled. The task then continues.
 var ErrTooLate = errors.New("it is too late to cancel the task")
 
 // Cancelled is an error that ends a task as cancelled instead of failed.

@@ -169,7 +169,8 @@ func (h *Host) CancelEverywhere(kind client.TaskKind, begin func() error, undone
 			if point == "after-undo" {
 				h.Restart()
 			} else if strings.HasPrefix(point, "after-") {
-				if passed++; passed != phases {
+				passed++
+				if passed != phases {
 					return
 				}
 				if _, err := h.Runner.Cancel(h.Admin, id); err == nil {
