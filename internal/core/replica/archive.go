@@ -20,10 +20,10 @@ type archiver struct {
 	*Replica
 	log *history.Log
 
-	pending  []event.DiskRequest // writes, and reads whose data must stay in the log; without their data
-	doubtful ft.Slots            // where a replay may not know what the disk holds, as after a failed write
-	repaired ft.Slots            // likewise, until a base is stored that was fixed after the repair
-	drives   ft.Slots            // that hold a disk
+	pending   []event.DiskRequest // writes, and reads whose data must stay in the log; without their data
+	uncertain ft.Slots            // where a replay may not know what the disk holds, as after a failed write
+	repaired  ft.Slots            // likewise, until a base is stored that was fixed after the repair
+	drives    ft.Slots            // that hold a disk
 
 	arrivals []arrival // of entries that a backup has not applied yet
 	epoch    ft.Time   // the Unix time at which the replica's clock read 0
@@ -154,7 +154,7 @@ func (a *archiver) logged(e event.Entry) {
 func (a *archiver) completed(done event.DiskDone) event.DiskDone {
 	i := slices.IndexFunc(a.pending, func(q event.DiskRequest) bool { return q.Device == done.Device && q.ID == done.ID })
 	if i < 0 {
-		if len(done.Data) > 0 && a.drives.Has(done.Device) && !(a.doubtful | a.repaired).Has(done.Device) {
+		if len(done.Data) > 0 && a.drives.Has(done.Device) && !(a.uncertain | a.repaired).Has(done.Device) {
 			done.FromDisk, done.Data = true, nil
 		}
 		return done
@@ -162,7 +162,7 @@ func (a *archiver) completed(done event.DiskDone) event.DiskDone {
 	if q := a.pending[i]; q.Changes() {
 		a.log.Wrote(history.ExtentOf(q.Device, q.Offset, q.Length))
 		if done.Status != event.DiskOK {
-			a.doubtful = a.doubtful.With(q.Device)
+			a.uncertain = a.uncertain.With(q.Device)
 		}
 	}
 	a.pending = slices.Delete(a.pending, i, i+1)
@@ -185,7 +185,7 @@ func (a *archiver) changedMedium(m event.Medium) {
 // resized sees a disk grow. The new part of a shared one may hold anything.
 func (a *archiver) resized(c event.Control) {
 	if slot, size := event.Resized(c.Arg); c.Op == event.Resize && !a.m.Config().Devices[slot].Disk.Own() {
-		a.doubtful = a.doubtful.With(slot)
+		a.uncertain = a.uncertain.With(slot)
 		a.log.Wrote(history.ExtentOf(slot, 0, size))
 	}
 }

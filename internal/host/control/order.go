@@ -103,7 +103,7 @@ func (o EjectDisc) Request() (Command, url.Values) {
 // VerifyDisks begins to compare the copies of the replicated disks.
 type VerifyDisks struct {
 	Rate   uint64 // in bytes a second, or 0 for the default
-	Prefer string // the token of the copy that wins where in doubt
+	Prefer string // the token of the copy that wins where the checksums can't decide
 }
 
 func (o VerifyDisks) Request() (Command, url.Values) {

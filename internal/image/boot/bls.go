@@ -177,7 +177,7 @@ func runSystemdBoot(d *disk, f file) (*Entry, error) {
 	b, _ := f.on.ReadFile(f.path, maxConfig) // there need not be one
 	patterns := keys(b)["default"]
 	if slices.Contains(patterns, "@saved") {
-		d.doubt("systemd-boot's default entry is kept in a UEFI variable")
+		d.addCaveat("systemd-boot's default entry is kept in a UEFI variable")
 	}
 	return pick(list, patterns)
 }
@@ -218,7 +218,7 @@ func entryFolders(d *disk) []file {
 }
 
 func runEntries(d *disk, f file) (*Entry, error) {
-	d.doubt("no boot loader that tandem knows reads the entries in %s", f.path)
+	d.addCaveat("no boot loader that tandem knows reads the entries in %s", f.path)
 	list := readEntries(f.on, f.path)
 	bySpecification(list)
 	return pick(list, nil)

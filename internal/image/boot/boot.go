@@ -32,7 +32,7 @@ type Entry struct {
 	Initrd []byte // nil if there is none
 	Args   string // kernel command line, as the disk has it
 	Root   *Root  // of the system that starts; nil if it can't be read
-	Doubt  string // why the disk's own boot loader might start something else; empty if there is no reason
+	Caveat string // why the disk's own boot loader might start something else; empty if there is no reason
 
 	Disk string // what Linux calls the first disk in tandem's machine; empty means vda
 }
@@ -77,16 +77,16 @@ func (d *disk) entry() (*Entry, error) {
 			e, err := w.read(d, f)
 			if err == nil {
 				if f.on.mirrored {
-					d.doubt("%s is part of a %s", f.on.name(), RAID)
+					d.addCaveat("%s is part of a %s", f.on.name(), RAID)
 				}
-				e.Doubt = d.doubted
+				e.Caveat = d.caveat
 				e.From, e.Root = f.path+" in "+f.on.String(), d.root(e.Args)
 				d.name(e)
 				return e, nil
 			}
 			if first == nil && !errors.Is(err, errNoEntry) {
 				first = fmt.Errorf("%s in %s: %w", f.path, f.on, err)
-				d.doubt("%v", first)
+				d.addCaveat("%v", first)
 			}
 		}
 	}

@@ -132,7 +132,7 @@ func search(g *grub, args []string) error {
 	v := g.disk.search(way, what)
 	switch g.status = v != nil; {
 	case v == nil:
-		g.disk.doubt("GRUB's configuration searches for %.60q, which tandem does not find", what)
+		g.disk.addCaveat("GRUB's configuration searches for %.60q, which tandem does not find", what)
 	case sets:
 		g.vars[cmp.Or(into, "root")] = v.name()
 	}

@@ -45,7 +45,7 @@ func (v *volume) String() string { return v.format + " on " + v.names[0] }
 type disk struct {
 	volumes []*volume
 	others  []string // what else is there
-	doubted string   // see doubt
+	caveat  string   // see addCaveat
 
 	incomplete []string // logical volumes that need another disk, as group/volume
 }

@@ -290,7 +290,7 @@ func (g *grub) each(args []string, body []command) error {
 	}
 	for _, value := range args[2:] {
 		if strings.Contains(value, "*") {
-			g.disk.doubt("GRUB's configuration has the wildcard %.40q, which tandem does not expand", value)
+			g.disk.addCaveat("GRUB's configuration has the wildcard %.40q, which tandem does not expand", value)
 		}
 		g.vars[args[0]] = value
 		if err := g.run(body); err != nil || g.leave() {
@@ -406,7 +406,7 @@ func (g *grub) find(name string) (file, bool) {
 	}
 	v := g.disk.device(device)
 	if v == nil {
-		g.disk.doubt("GRUB's configuration reads from the device %.60q, which tandem cannot read", device)
+		g.disk.addCaveat("GRUB's configuration reads from the device %.60q, which tandem cannot read", device)
 	}
 	return file{v, path.Join("/", name)}, v != nil
 }

@@ -188,7 +188,8 @@ func sameXattrs(a, b []Xattr) bool {
 // settleTime is how long a file's inode on the disk may lag behind its data.
 const settleTime = time.Minute
 
-// sameContent reads the files only if their inodes leave doubt. No program can set the time of a change back, as it can that of a modification.
+// sameContent reads the files only if their inodes don't settle the question. No program can set the time of a change back, as
+// it can that of a modification.
 func (d *differ) sameContent(p pair) (bool, error) {
 	a, b := p[0].File, p[1].File
 	switch untouched := a.Stamp != 0 && a.Stamp == b.Stamp && a.ID.Inode == b.ID.Inode; {

@@ -106,12 +106,12 @@ func (p *pcDisk) unreadableSystem() string {
 	return p.findFormat(boot.UFS, boot.ZFS)
 }
 
-// doubt says why the entry may not be what the machine booted; it is empty if there is no reason.
-func (p *pcDisk) doubt() string {
+// caveat says why the entry may not be what the machine booted; it is empty if there is no reason.
+func (p *pcDisk) caveat() string {
 	if p.entry.From == newestKernel {
 		return "the disk has no boot loader that tandem knows"
 	}
-	return p.entry.Doubt
+	return p.entry.Caveat
 }
 
 // bootPC chooses how an x86-64 disk starts, and says why.
@@ -130,11 +130,11 @@ func (o *ImportOptions) bootPC(files *bootFiles, p *pcDisk, def *vmdef.Machine, 
 	case p.entry == nil:
 		o.Firmware = p.firmware
 		note(fmt.Sprintf("the machine will boot through %s firmware, because tandem can't start its kernel directly: %v", strings.ToUpper(o.Firmware), p.err))
-	case p.doubt() != "" && mayChoose && !o.needsDirectBoot(p, m):
+	case p.caveat() != "" && mayChoose && !o.needsDirectBoot(p, m):
 		o.Firmware = p.firmware
-		note(fmt.Sprintf("the machine will boot through %s firmware, because %s; --boot kernel starts %s directly", strings.ToUpper(o.Firmware), p.doubt(), Linux(p.entry.Kernel)))
-	case p.entry.Doubt != "":
-		note(fmt.Sprintf("tandem boots %s directly, but the machine's own boot loader might choose otherwise, because %s", Linux(p.entry.Kernel), p.entry.Doubt))
+		note(fmt.Sprintf("the machine will boot through %s firmware, because %s; --boot kernel starts %s directly", strings.ToUpper(o.Firmware), p.caveat(), Linux(p.entry.Kernel)))
+	case p.entry.Caveat != "":
+		note(fmt.Sprintf("tandem boots %s directly, but the machine's own boot loader might choose otherwise, because %s", Linux(p.entry.Kernel), p.entry.Caveat))
 	}
 	o.chooseDevices(p, def, &m.Hardware)
 	if o.Firmware == "" {

@@ -23,7 +23,7 @@ import (
 // nobody may be able to log in to. So what is unambiguous is fixed here, and the rest is refused.
 
 // CleanUserData returns user data as cloud-init needs it, and notes on what it has changed or
-// finds doubtful. Data that is already clean comes back byte for byte.
+// finds suspicious. Data that is already clean comes back byte for byte.
 func CleanUserData(file []byte) (data []byte, notes []string, err error) {
 	if len(file) == 0 || unpack.Detect(file) == unpack.Gzip {
 		return file, nil, nil

@@ -151,10 +151,10 @@ func (p *pruner) markKept(ctx context.Context) {
 	byTime := groupBy(p.tree.bases, func(b BaseName) history.Millis { return b.Time })
 	for _, b := range p.tree.bases {
 		parents := byTime[b.Parent]
-		doubtful := func(parent BaseName) bool {
+		unreliable := func(parent BaseName) bool {
 			return !p.bases[parent] || p.verdicts[parent] != nil || parent.uploaded > b.uploaded
 		}
-		if p.bases[b] && (b.Parent < p.horizon || b.Parent >= b.Time || parents == nil || slices.ContainsFunc(parents, doubtful)) {
+		if p.bases[b] && (b.Parent < p.horizon || b.Parent >= b.Time || parents == nil || slices.ContainsFunc(parents, unreliable)) {
 			p.mark(ctx, b)
 		}
 	}

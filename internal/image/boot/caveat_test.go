@@ -68,15 +68,15 @@ func TestChoice(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := string(e.Kernel) + string(e.Initrd); got != c.want || e.Doubt != "" {
-				t.Errorf("starts %q, want %q; doubt: %q", got, c.want, e.Doubt)
+			if got := string(e.Kernel) + string(e.Initrd); got != c.want || e.Caveat != "" {
+				t.Errorf("starts %q, want %q; caveat: %q", got, c.want, e.Caveat)
 			}
 		})
 	}
 }
 
 // The reader says when it may differ from the real boot loader.
-func TestDoubt(t *testing.T) {
+func TestCaveat(t *testing.T) {
 	mirror := grubDisk("linux /new", nil)
 	mirror.volumes[1].mirrored = true
 	for want, d := range map[string]*disk{
@@ -91,7 +91,7 @@ func TestDoubt(t *testing.T) {
 		"UEFI variable":  systemdDisk(merge(entries("a", "b"), files{loaderConf: "default @saved"})),
 		"software RAID":  mirror,
 	} {
-		if e, err := d.entry(); err != nil || !strings.Contains(e.Doubt, want) {
+		if e, err := d.entry(); err != nil || !strings.Contains(e.Caveat, want) {
 			t.Errorf("%s: got %+v, %v", want, e, err)
 		}
 	}

@@ -9,12 +9,12 @@ import (
 )
 
 // The reader imitates boot loaders, and only in part. Where it meets something that might make the real one choose
-// differently, it goes on as best it can and notes that in Entry.Doubt.
+// differently, it goes on as best it can and notes that in Entry.Caveat.
 
-// doubt notes why the result may be wrong. The first reason is kept.
-func (d *disk) doubt(format string, args ...any) {
-	if d.doubted == "" {
-		d.doubted = fmt.Sprintf(format, args...)
+// addCaveat notes why the result may be wrong. The first reason is kept.
+func (d *disk) addCaveat(format string, args ...any) {
+	if d.caveat == "" {
+		d.caveat = fmt.Sprintf(format, args...)
 	}
 }
 
@@ -31,7 +31,7 @@ var routineVariables = strings.Fields(`next_entry saved_entry prev_saved_entry p
 // skip passes over a command that the reader does not have.
 func (g *grub) skip(name string) {
 	if !slices.Contains(harmless, name) {
-		g.disk.doubt("GRUB's configuration uses the command %.40q, which tandem does not run", name)
+		g.disk.addCaveat("GRUB's configuration uses the command %.40q, which tandem does not run", name)
 	}
 }
 
@@ -49,7 +49,7 @@ func saveEnv(g *grub, args []string) error {
 	for i, name := range args {
 		isFile := i > 0 && (args[i-1] == "-f" || args[i-1] == "--file")
 		if !isFile && !strings.HasPrefix(name, "-") && !slices.Contains(routineVariables, name) {
-			g.disk.doubt("GRUB's configuration saves the variable %.40q on the disk, which tandem does not do", name)
+			g.disk.addCaveat("GRUB's configuration saves the variable %.40q on the disk, which tandem does not do", name)
 		}
 	}
 	return nil
