@@ -2,7 +2,7 @@
 
 package main
 
-// ofArchives are the bugs that lose history, or that believe a damaged one.
+// ofArchives are the bugs that lose history, or that trust a damaged history.
 var ofArchives = []mutant{
 	{"archive: pruning relies on a damaged base", "internal/services/archive/retain.go",
 		`!b.Postdated() && k.intact(b)`, `!b.Postdated()`, "./internal/services/archive", "TestPruningAroundDamage|TestRandomPruning", ""},

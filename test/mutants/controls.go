@@ -2,7 +2,7 @@
 
 package main
 
-// ofControls are the controls of the tests which require that nothing happens. With each bug, the wrong reset, the wrong
+// ofControls are positive controls for the tests which require that nothing happens. With each bug, the wrong reset, the wrong
 // fencing or the forbidden request does happen.
 var ofControls = []mutant{
 	{"control: a guest is reset while it recovers", "internal/cluster/judge/restart.go",
@@ -29,7 +29,7 @@ var ofControls = []mutant{
 		" || at > t.Size-int64(len(b))", "", "./internal/base/sandbox", "TestCopy", ""},
 }
 
-// ofMoments are bugs that show only in moments for which the simulator has to aim. Each also has a direct test.
+// ofMoments are bugs that show only at rare moments, which the simulator has to provoke. Each also has a direct test.
 var ofMoments = []mutant{
 	{"moment: an output leaves on a stale ack after a pause", "internal/core/ft/follower.go",
 		"!f.p.leaving && now < f.lease:", "!f.p.leaving:", "./test/sim/vopr", "TestSeeds", "-seeds 300"},

@@ -2,7 +2,7 @@
 
 package main
 
-// ofDaemons are the bugs where two features of the daemon meet.
+// ofDaemons are bugs in the interaction of two features of the daemon.
 var ofDaemons = []mutant{
 	{"daemon: unconfirmed disks stay stale when all servers are back", "internal/cluster/node/disks/fork.go",
 		`if s.IsVindicated(`, `if false && s.IsVindicated(`, "./test/truth", "TestFeaturesMeet/last-server", ""},

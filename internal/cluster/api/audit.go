@@ -15,13 +15,13 @@ import (
 	"tandem/client"
 )
 
-// slowTime is how long a request may take before it is recorded without its answer, which the daemon may not live to give.
+// slowTime is how long a request may run before it is recorded without its answer, in case the daemon dies before it answers.
 const slowTime = time.Second
 
 // anonymous is the sender of all requests without valid credentials.
 const anonymous = "anonymous"
 
-// recorder passes an answer on, and makes the audit trail's entry when the answer begins.
+// recorder wraps a ResponseWriter, and makes the entry in the audit trail when the answer begins.
 type recorder struct {
 	http.ResponseWriter
 	request *http.Request
@@ -29,7 +29,7 @@ type recorder struct {
 
 	mu    sync.Mutex
 	grant Grant
-	entry client.AuditEntry // it has a kind once a route that is audited has admitted the request
+	entry client.AuditEntry // its Kind is set once an audited route has admitted the request
 	slow  *time.Timer
 }
 
@@ -51,7 +51,7 @@ func (r Route) AuditKind() client.AuditKind {
 	method, path, _ := strings.Cut(r.Pattern, " ")
 	switch {
 	case path == sessionPath:
-		return "" // postSession knows who has logged in
+		return "" // postSession records the login itself.
 	case method != http.MethodGet:
 		return client.AuditChange
 	case r.Exports, r.Serve != nil && r.Role >= client.Operate:

@@ -15,7 +15,7 @@ import (
 	"tandem/client"
 )
 
-// HTTP ends here. The parts of a daemon take a context, names and decoded requests, and these adapters make handlers of them.
+// The parts of the daemon know nothing of HTTP: they take a context, names and decoded requests. These adapters turn them into handlers.
 
 // Handler answers a request with a value that is sent as JSON.
 type Handler = func(*http.Request) (any, error)

@@ -12,10 +12,10 @@ import (
 	"strings"
 )
 
-// shownArguments are those whose values can't be secrets. Of all others, the audit trail has only the name.
+// shownArguments are the arguments whose values can't be secrets. For all others, the audit trail records only the name.
 var shownArguments = strings.Fields(`agent archive as at bytes card evacuation force host image keep name node off path paths revoke role seconds size slot snapshot time to vm vms volume`)
 
-// tokenSecret finds a whole token that somebody has given in place of a name.
+// tokenSecret matches a whole token that a user has given by mistake instead of a name.
 var tokenSecret = regexp.MustCompile(`(` + regexp.QuoteMeta(tokenPrefix) + `\w*)\.\w*`)
 
 // summarize describes a request in one bounded line without secrets, and names the VM that it concerns.
@@ -47,7 +47,8 @@ var plainWord = regexp.MustCompile(`^[\w./:+@-]{1,64}$`)
 // withArgument adds an argument to a summary that has room for it.
 func withArgument(text, name string, value any) string {
 	const maxSummary = 400
-	if len(text) >= maxSummary || value == nil || value == "" || value == 0.0 || !plainWord.MatchString(name) {
+	isEmpty := value == nil || value == "" || value == 0.0
+	if len(text) >= maxSummary || isEmpty || !plainWord.MatchString(name) {
 		return text
 	}
 	name = strings.ToLower(name)

@@ -11,7 +11,7 @@ import (
 	"tandem/client"
 )
 
-// taskHeaders are where a request and its answer name their task.
+// taskHeaders are the headers of a request and of its answer, in which each names its task.
 type taskHeaders struct{ request, answer http.Header }
 
 type taskKey struct{}
@@ -39,5 +39,5 @@ func NameTask(ctx context.Context, id string) {
 	}
 }
 
-// WithoutTask returns a context for a task that a request needs besides its own.
+// WithoutTask returns a context for an additional task of a request. Such a task gets a new ID, which the client is not told.
 func WithoutTask(ctx context.Context) context.Context { return context.WithValue(ctx, taskKey{}, nil) }

@@ -44,7 +44,7 @@ func socketUser(ctx context.Context) string {
 	return describeUser(uint64(peer.Uid), string(login), string(environment))
 }
 
-// describeUser prefers the kernel's record of who has logged in to sudo's variable, which the caller can change.
+// describeUser names the user behind a uid. It prefers the kernel's login ID to sudo's variable, which the caller can forge.
 func describeUser(uid uint64, login, environment string) string {
 	account := userName(uid)
 	if id, err := strconv.ParseUint(login, 10, 32); err == nil && id != math.MaxUint32 && id != uid {

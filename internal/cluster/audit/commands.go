@@ -113,7 +113,7 @@ var Commands = []Command{
 }
 
 // CommandOf translates the request of an entry into the command that makes it, followed by the request's other arguments.
-// It returns "" if no command does. The client is not asked for its command, because it could name another than it runs.
+// It returns "" if no command does. The client is not asked for its command, because it could lie.
 func CommandOf(request string) string {
 	words := word.FindAllString(request, -1)
 	if len(words) < 2 {

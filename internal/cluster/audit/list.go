@@ -48,7 +48,9 @@ func (st *Store) List(q client.AuditQuery, unsaved []client.AuditEntry) ([]clien
 		if len(list) == q.Limit {
 			q.Since = list[0].Time
 		}
-		if s.day() < q.Since.UTC().Format(dayLayout) || !q.Until.IsZero() && s.day() > q.Until.UTC().Format(dayLayout) {
+		beforeStart := s.day() < q.Since.UTC().Format(dayLayout)
+		afterEnd := !q.Until.IsZero() && s.day() > q.Until.UTC().Format(dayLayout)
+		if beforeStart || afterEnd {
 			continue
 		}
 		p, err := st.Read(s, 0)
@@ -77,6 +79,8 @@ func selectEntries(q client.AuditQuery, list []client.AuditEntry) []client.Audit
 }
 
 func matches(q client.AuditQuery, e client.AuditEntry) bool {
-	return (q.VM == "" || e.VM == q.VM) && (q.Kind == "" || e.Kind == q.Kind) && strings.Contains(e.By, q.By) &&
-		!e.Time.Before(q.Since) && (q.Until.IsZero() || !e.Time.After(q.Until))
+	ofVM := q.VM == "" || e.VM == q.VM
+	ofKind := q.Kind == "" || e.Kind == q.Kind
+	inPeriod := !e.Time.Before(q.Since) && (q.Until.IsZero() || !e.Time.After(q.Until))
+	return ofVM && ofKind && inPeriod && strings.Contains(e.By, q.By)
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package audit keeps the trail of who has asked a cluster for what.
+// Package audit keeps the audit trail, which records who has made which request to a cluster.
 //
 // The trail is a directory of segments, which are files of JSON lines. Only one run of one daemon adds entries to a segment, so of
 // two copies one is a prefix of the other, and machines merge their trails by sending each other the missing bytes.
@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// segmentSize is the limit of a segment. A whole one fits into a request.
+	// segmentSize is the largest size of a segment, in bytes. A whole segment fits into one request.
 	segmentSize = 512 << 10
 	blockSize   = 4096
 )
@@ -105,7 +105,7 @@ func (st *Store) Read(s Segment, offset int64) (Piece, error) {
 	return Piece{s, offset, b[offset:end]}, err
 }
 
-// Add makes the part of a piece durable that continues its segment. It never changes bytes that it has.
+// Add appends the new part of a piece to its segment, and makes it durable. It never changes bytes that are already stored.
 func (st *Store) Add(p Piece) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -136,10 +136,12 @@ func (st *Store) write(s Segment, offset int64, data []byte) error {
 		return err
 	}
 	_, err = f.WriteAt(data, offset)
-	if err = errors.Join(err, f.Sync(), f.Close()); offset > 0 {
+	err = errors.Join(err, f.Sync(), f.Close())
+	if offset > 0 {
 		return err
-	} else if err != nil {
-		return errors.Join(err, os.Remove(st.path(s))) // each attempt on a full drive would leave a file
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(st.path(s))) // Otherwise each attempt on a full drive would leave a file.
 	}
 	dir, err := os.Open(st.dir)
 	if err != nil {
@@ -155,7 +157,8 @@ func (st *Store) prune(kind client.AuditKind) {
 		if s.kind() != kind {
 			continue
 		}
-		if left -= (st.sizes[s] + blockSize - 1) / blockSize * blockSize; left < 0 && os.Remove(st.path(s)) == nil {
+		left -= (st.sizes[s] + blockSize - 1) / blockSize * blockSize
+		if left < 0 && os.Remove(st.path(s)) == nil {
 			delete(st.sizes, s)
 		}
 	}

@@ -19,8 +19,8 @@ const (
 	// maxQueued bounds the entries of each kind that wait for a drive which is full or hangs.
 	maxQueued = 10000
 
-	// A sender's refusals, and also its logins, get an entry each up to a burst, and then one in each period.
-	// At that rate a year of refusals fits into their budget.
+	// Refusals and logins are rate-limited for each sender: burst entries at once, and then one in each period. At that rate a year
+	// of refusals fits into their budget.
 	burst  = 100
 	period = 10 * time.Minute
 )
@@ -30,10 +30,10 @@ type sender struct {
 	name string
 }
 
-// allowance is how many more entries a sender gets.
+// allowance is the rate limit of one sender.
 type allowance struct {
 	*rate.Limiter
-	held *client.AuditEntry // the newest request that has got none; it counts those before it
+	held *client.AuditEntry // the newest entry that was not queued; its field Omitted counts the earlier ones
 }
 
 // Writer adds this daemon's entries to a store, and never makes a request wait for the drive.
@@ -103,7 +103,8 @@ func (w *Writer) Save() error {
 	defer w.saving.Unlock()
 	w.mu.Lock()
 	for from, a := range w.allowances {
-		if w.release(a); a.held == nil && a.Tokens() >= burst {
+		w.release(a)
+		if a.held == nil && a.Tokens() >= burst {
 			delete(w.allowances, from)
 		}
 	}
@@ -129,7 +130,7 @@ func (w *Writer) dequeue(kind client.AuditKind, n int) []client.AuditEntry {
 	return slices.Clip(w.queues[kind])
 }
 
-// saveSome writes the first entries of one kind, as far as they belong into one segment, and returns their number.
+// saveSome writes as many of the first entries as belong into one segment, and returns their number. All entries are of one kind.
 func (w *Writer) saveSome(list []client.AuditEntry) (n int, _ error) {
 	kind := list[0].Kind
 	p := w.ends[kind]

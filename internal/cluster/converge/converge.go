@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package converge brings a running VM and its definition together. It is pure, like the planner.
+// Package converge decides how to make a change to a VM, so that the running machine and its definition agree. It is pure, like the planner.
 //
 //	request ─► the change is stored ─► Next ─► Order ─► Next ─► Commit: the Spec has it
 //	           in the VM's record       ▲        │       ├────► Undo:   the command fails
 //	                                    └─ Wait ─┘       └────► Offline, and then one of these
 //
-// One daemon at a time does what Next says (package hardware). It keeps nothing but what the present primary has answered,
-// so it can die at any step. It ends a change only if neither the VM's record nor its claim has changed since it looked.
+// The rule: a change of a running VM is committed to the Spec only when the primary and every backup that could take over have
+// it, so no failover can take back a change that the Spec shows. One daemon at a time does what Next says (package hardware).
+// It remembers only what the present primary has answered, so it can die at any step. It commits or undoes a change only if
+// neither the VM's record nor its claim has changed since it asked the primary, so the answer of a former primary never counts.
 package converge
 
 // Run says whether a VM runs.
@@ -23,12 +25,12 @@ const (
 // Report is what the primary says about a change. Busy is read before Has.
 type Report struct {
 	Run     Run
-	Busy    bool // it is in the middle of an operation, which an earlier daemon may have ordered
-	Has     bool // its machine has the change
-	Logged  bool // and so does every backup that could take over
-	Refused bool // this primary has refused the order, before it was asked the rest
+	Busy    bool // the primary is in the middle of an operation, which an earlier daemon may have ordered
+	Has     bool // the primary's machine has the change
+	Logged  bool // every backup that could take over has the change too
+	Refused bool // this primary had already refused the order when the other fields were read
 
-	Holders []string // the tokens of the backups that had all of a detached disk
+	Holders []string // the tokens of the backups that had all writes to a detached disk
 }
 
 // Step is what to do next about a change.
@@ -37,10 +39,10 @@ type Step uint8
 // The steps.
 const (
 	Wait    Step = iota
-	Order        // the primary to make the change
+	Order        // order the primary to make the change
 	Offline      // make the change without a primary; then commit it, or undo it if that is refused
-	Commit       // put it into the Spec
-	Undo         // give it up
+	Commit       // put the change into the Spec
+	Undo         // abandon the change
 )
 
 // Next decides what to do about a pending change.

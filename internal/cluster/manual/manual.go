@@ -25,7 +25,7 @@ var parts embed.FS
 // frame is what page.html shows.
 type frame struct {
 	Title  string
-	Top    string // the way from the page to the top directory
+	Top    string // the relative path from the page to the top directory
 	Body   template.HTML
 	Search bool
 }
@@ -73,7 +73,7 @@ func Site() (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	files["sections.js"] = append([]byte("const sections = "), list...) // a script, because a page in a file can't fetch
+	files["sections.js"] = append([]byte("const sections = "), list...) // It is a script, because a page that is opened as a file can't fetch JSON.
 	return files, put("search.html", frame{Title: "Search", Search: true})
 }
 

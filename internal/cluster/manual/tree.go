@@ -33,7 +33,8 @@ func sectionsOf(doc ast.Node, source []byte, page string) (list []section) {
 			continue
 		}
 		anchor := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(words), ""), " ", "-")
-		if used[anchor]++; used[anchor] > 1 {
+		used[anchor]++
+		if used[anchor] > 1 {
 			anchor += fmt.Sprint("-", used[anchor]-1)
 		}
 		block.SetAttributeString("id", []byte(anchor))

@@ -66,8 +66,8 @@ func CheckMACs(s *registry.Snapshot, v client.VM) error {
 	return nil
 }
 
-// RenewCards gives a copy of a VM cards that can be used beside the original's: their MAC addresses are
-// derived from the copy's name, and so are the names of the taps that tandem adds to a bridge. A routed card loses its cable.
+// RenewCards changes the cards of a copy of a VM so that it can run beside the original. Their MAC addresses, and the names of the
+// taps that tandem adds to a bridge, are derived from the copy's name. A routed card is disconnected.
 func RenewCards(v *client.VM) {
 	cards := vmspec.Cards(v.Spec)
 	if len(cards) == 0 {

@@ -19,12 +19,13 @@ import (
 	"tandem/internal/host/site"
 )
 
-// location is where a disk is, apart from how its address is spelled.
+// location identifies a disk, however its address is spelled.
 type location struct {
-	host, port string // of a server; the host is empty for a socket of Unix, and the port its path
-	Disk       string // its export, or a device
+	host, port string // of the NBD server; for a Unix socket, host is empty and port is the socket's path
+	Disk       string // the export's name, or the device's path
 }
 
+// PlaceOf returns the location of a disk, by which two addresses can be compared.
 func PlaceOf(d client.Disk) location {
 	disk := d.Address()
 	if device, is := site.Device(disk); is {
@@ -53,8 +54,7 @@ func PlaceOf(d client.Disk) location {
 
 const nbdPort = "10809"
 
-// Is reports whether both are one disk, as far as this host can tell: a host may have a name
-// and several addresses.
+// Is reports whether two locations are the same disk. It resolves host names, because a server may have a name and several addresses.
 func (p location) Is(ctx context.Context, q location) bool {
 	if p == q {
 		return true
@@ -78,6 +78,7 @@ func StoreOf(disk client.Disk) (store, export string, ok bool) {
 	return net.JoinHostPort(p.host, p.port), p.Disk, p.host != ""
 }
 
+// DiskIn returns the disk in a slot of a VM, or an error if the VM has no such slot.
 func DiskIn(v client.VM, slot int) (client.Disk, error) {
 	if slot < 0 || slot >= len(v.Spec.Disks) {
 		return "", api.Refuse("%s has no disk %d: it has %d, numbered from 0", v.Name, slot, len(v.Spec.Disks))
@@ -94,7 +95,7 @@ func PutDisk(s *client.Spec, slot int, disk client.Disk, size uint64) {
 	NeedReplicated(s)
 }
 
-// CheckPlace validates the address of a disk alone.
+// CheckPlace accepts only an NBD address without options.
 func CheckPlace(disk client.Disk) error {
 	if !nbd.IsURL(disk.Address()) || len(disk.Options()) > 0 {
 		return api.Refuse("disk %s: give replicated, or the nbd:// address of an export of a tandem store, without options", disk)
@@ -102,6 +103,7 @@ func CheckPlace(disk client.Disk) error {
 	return nil
 }
 
+// DetachedDisk finds a replicated disk that was detached from a VM, by its address.
 func DetachedDisk(v client.VM, disk string) (client.DetachedDisk, bool) {
 	if i := slices.IndexFunc(v.Detached, func(d client.DetachedDisk) bool { return d.Disk == disk }); i >= 0 {
 		return v.Detached[i], true
@@ -109,6 +111,7 @@ func DetachedDisk(v client.VM, disk string) (client.DetachedDisk, bool) {
 	return client.DetachedDisk{}, false
 }
 
+// ForgetDetached removes a disk from a VM's list of detached disks.
 func ForgetDetached(v *client.VM, disk string) {
 	v.Detached = slices.DeleteFunc(slices.Clone(v.Detached), func(d client.DetachedDisk) bool { return d.Disk == disk })
 }
@@ -142,7 +145,7 @@ func ReplicatedDisks(s client.Spec) (list []string) {
 	return list
 }
 
-// NeedReplicated keeps a VM to the hosts that can keep replicated disks.
+// NeedReplicated restricts a VM with replicated disks to the hosts that support them.
 func NeedReplicated(s *client.Spec) {
 	if len(ReplicatedDisks(*s)) > 0 && !slices.Contains(s.Labels, ReplicatedLabel) {
 		s.Labels = append(slices.Clone(s.Labels), ReplicatedLabel)

@@ -46,7 +46,7 @@ func hasAddress(h client.Node, address netip.Addr) bool {
 	return own.Unmap() == address || slices.ContainsFunc(h.Links, func(link netip.AddrPort) bool { return link.Addr().Unmap() == address })
 }
 
-// Lacks says why a server can't run a copy of a VM. It is empty if nothing speaks against that.
+// Lacks returns the reason why a server can't run a copy of a VM, or "" if it can.
 func Lacks(s *registry.Snapshot, host string, v client.VM) string {
 	if h, _ := s.Node(host); h.Release < routeRelease {
 		if _, routed := vmspec.Route(v.Spec); routed {
@@ -68,7 +68,7 @@ func UnplugRoute(v *client.VM) {
 	}
 }
 
-// LostRoute returns the warning for a VM that was made from one with a routed card, and has no cable instead of that card.
+// LostRoute returns a warning if v was made from a VM with a routed card, whose Spec is first, and has a disconnected card instead.
 func LostRoute(v client.VM, first client.Spec) (warnings []string) {
 	card, had := vmspec.Route(first)
 	if _, has := vmspec.Route(v.Spec); !had || has || !slices.Contains(NetworksOf(v.Spec), "none") {

@@ -41,18 +41,19 @@ func MakeSecond(v *client.VM, first string, networks []string) (warnings []strin
 	return warnings
 }
 
-// SecondCards returns the networks of a second VM that is made from the past of a first. Its cards are connected to the given
-// networks, or to nothing. With the first VM's memory it must have the same cards with the same addresses.
+// SecondCards returns the networks for a second VM that is made from an earlier state of the first. Its cards are connected to the
+// given networks, or to nothing. If it resumes from the first VM's memory, it must have the same cards with the same MAC addresses.
 func SecondCards(first client.VM, networks []string, resumes bool) (list []string) {
 	if len(networks) > 0 && !resumes {
 		return networks
 	}
 	for i, c := range CardsOf(first) {
-		if c.Network, c.VLAN = "none", 0; i < len(networks) {
+		c.Network, c.VLAN = "none", 0
+		if i < len(networks) {
 			if given, err := site.ParseCards(networks[i : i+1]); err == nil && len(given) == 1 {
 				c.Network, c.VLAN, c.Down = given[0].Network, given[0].VLAN, given[0].Down
 			} else if err != nil {
-				return networks // which is refused with the reason
+				return networks // The caller's validation reports the error.
 			}
 		}
 		list = append(list, c.String())

@@ -24,6 +24,7 @@ import (
 // run such a VM has it. A daemon of an older release gives it to no host, so it never starts such a VM.
 const FirmwareLabel = client.FirmwareLabel
 
+// BootsPCFirmware reports whether a VM boots through UEFI or BIOS firmware.
 func BootsPCFirmware(s client.Spec) bool { return slices.Contains(s.Labels, FirmwareLabel) }
 
 // FirmwareLabels returns the label of a host that runs these machine versions, if it has one.
@@ -48,9 +49,10 @@ func VersionFor(s client.Spec, common uint32) uint32 {
 	return common
 }
 
-// PutDisc records what one of a VM's CD-ROM drives holds. Other copies of the record keep their pins.
+// PutDisc records what one of a VM's CD-ROM drives holds. It copies the pins, which other copies of the Spec may share.
 func PutDisc(s *client.Spec, drive int, file, sum string) {
-	if *s.CDROMs()[drive] = file; s.Pins != nil {
+	*s.CDROMs()[drive] = file
+	if s.Pins != nil {
 		pins := *s.Pins
 		*pins.CDROMs()[drive], s.Pins = sum, &pins
 	}
@@ -84,7 +86,7 @@ func CheckStored(q client.CreateRequest) error {
 	return CheckNew(q)
 }
 
-// CheckEngine refuses KVM for a guest of another architecture, once the VM's boot files have told that.
+// CheckEngine refuses KVM for a guest that is not for amd64. The architecture is known only once the boot files are pinned.
 func CheckEngine(s client.Spec) error {
 	if s.Engine == vmspec.EngineKVM && s.Pins != nil && s.Arch != string(image.AMD64) {
 		return errors.New("--engine kvm runs only amd64 guests, and this guest is for riscv64: use --engine jit")
@@ -92,12 +94,13 @@ func CheckEngine(s client.Spec) error {
 	return nil
 }
 
-// CheckHardware refuses what a guest's architecture does not have, once the VM's boot files have told that.
+// CheckHardware refuses devices that a guest's architecture lacks, once the boot files are pinned, and a VM with too many devices.
 func CheckHardware(s client.Spec) error {
 	if _, pcOnly := vmspec.NeedsHardware(s); pcOnly && s.Pins != nil && s.Arch != string(image.AMD64) {
 		return errors.New("this guest is for riscv64, which has only virtio devices and none of a PC's settings: leave out bus=, model= and the flags for x86-64 guests")
 	}
-	if (len(s.MoreNetworks) > 0 || s.CDROM != "" || len(s.Disks) > core.Slots-2) && vmspec.FreeSlots(s) < 0 {
+	mayBeTooMany := len(s.MoreNetworks) > 0 || s.CDROM != "" || len(s.Disks) > core.Slots-2
+	if mayBeTooMany && vmspec.FreeSlots(s) < 0 {
 		return vmspec.TooManyDevices(-vmspec.FreeSlots(s))
 	}
 	return nil

@@ -13,8 +13,8 @@ import (
 )
 
 // Adopt gives a new VM the hardware of the machine that its image was imported from, except for the disks.
-// It replaces cpus and memory only if open lists them, and its other settings only where none is
-// given. A card of the machine that has no --network has no cable. The caller must check the result.
+// It replaces cpus and memory only if open lists them, and the other settings only where none is
+// given. A card of the machine that has no --network is disconnected. The caller must check the result.
 func Adopt(s *client.Spec, h image.Hardware, open []string) {
 	if slices.Contains(open, "cpus") {
 		s.CPUs = cmp.Or(h.CPUs, s.CPUs)

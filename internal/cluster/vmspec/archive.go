@@ -45,7 +45,7 @@ const ManyWriters = "writers=many"
 // SharesDisk reports whether a disk has that option.
 func SharesDisk(disk client.Disk) bool { return disk.Has(ManyWriters) }
 
-// ErrManyWriters is why a VM can't be archived whose disk changes without its log.
+// ErrManyWriters is the reason why a VM with such a disk can't be archived: the disk changes without entries in the VM's log.
 var ErrManyWriters = errors.New("the VM shares a disk with other VMs, whose writes no replay could repeat: detach that disk, or use snapshots")
 
 func checkArchive(s *client.Spec) error {
@@ -68,7 +68,9 @@ func checkArchiveVerify(s *client.Spec) error {
 }
 
 func checkPeriod(text string, least time.Duration, mayBeZero bool, remedy string) error {
-	if d, err := time.ParseDuration(text); err != nil || d > longestRetention || d < least && (d != 0 || !mayBeZero) {
+	d, err := time.ParseDuration(text)
+	tooShort := d < least && (d != 0 || !mayBeZero)
+	if err != nil || d > longestRetention || tooShort {
 		return errors.New(remedy)
 	}
 	return nil

@@ -62,8 +62,8 @@ func FreeSlots(s client.Spec) int {
 	return free
 }
 
-// DefaultDrives returns the most empty drives that a VM gets without asking. They never make it need more than the
-// slots of every machine, and they leave one for a network card.
+// DefaultDrives returns the largest number of empty drives that a VM gets by default. With those it still fits into the slots that
+// every machine has, and a slot is left for a network card.
 func DefaultDrives(s client.Spec) int {
 	if len(s.Networks()) == 0 {
 		s.Network = "user"
@@ -115,7 +115,8 @@ func (t Setting) rest() Setting {
 // fields returns Settings with an entry of its own for each field that More names.
 func fields() (all []Setting) {
 	for _, t := range Settings {
-		if all = append(all, t); t.More != "" {
+		all = append(all, t)
+		if t.More != "" {
 			all = append(all, t.rest())
 		}
 	}

@@ -15,12 +15,12 @@ import (
 // Timers are those of a VM's failover.
 type Timers struct {
 	Timeout, MaxLag time.Duration
-	Failover        time.Duration // that they aim for
+	Failover        time.Duration // the failover time that the timers aim for
 	Urgent          bool          // the operator has set that time
 }
 
-// TimersOf returns the timers of checked settings. Three fifths of a failover are for the detection, in which the backup
-// also makes up its lag. The rest is for the disk's mark, the claim and the tap.
+// TimersOf returns the timers of a Spec that was checked. Three fifths of the failover time are for detecting the failure, while
+// the backup also catches up. The rest is for writing the disk's mark, claiming the epoch and opening the tap.
 func TimersOf(s client.Spec) Timers {
 	usual := ft.Defaults()
 	if aim := durationOr(s.FailoverTime, 0); aim != 0 {

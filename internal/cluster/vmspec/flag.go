@@ -118,7 +118,7 @@ func (v value) Set(text string) (err error) {
 		*p = append(*p, client.Disk(text))
 	case *bool:
 		*p, err = strconv.ParseBool(text)
-	case **bool: // its default is true, so false must be told from empty
+	case **bool: // The default is true, so false must be distinct from unset.
 		*p = new(bool)
 		**p, err = strconv.ParseBool(text)
 	case *int:

@@ -67,8 +67,10 @@ func Bus(name string) (catalog.Model, error) {
 // NeedsHardware reports whether a VM has something that machine versions before catalog.HardwareVersion lack. pcOnly
 // says that a RISC-V guest can't have it either.
 func NeedsHardware(s client.Spec) (needs, pcOnly bool) {
-	pcOnly = s.IgnoreMSRs || s.SecondCDROM != "" || s.SerialNumber != "" || s.RTC != "" && s.RTC != RTCUTC ||
-		s.Arch == string(image.AMD64) && Slots(s)-FreeSlots(s) > core.Slots
+	hasLocalClock := s.RTC != "" && s.RTC != RTCUTC
+	needsMoreSlots := s.Arch == string(image.AMD64) && Slots(s)-FreeSlots(s) > core.Slots
+	hasPCSetting := s.IgnoreMSRs || s.SecondCDROM != "" || s.SerialNumber != ""
+	pcOnly = hasPCSetting || hasLocalClock || needsMoreSlots
 	for _, d := range s.Disks {
 		model, _ := Bus(d.Bus())
 		pcOnly = pcOnly || model != catalog.Virtio

@@ -10,11 +10,13 @@ import (
 // Replicated asks for a new replicated disk, wherever a request names a disk.
 const Replicated = "replicated"
 
+// IsNewReplicated reports whether a disk asks for a new replicated disk, which has no address yet.
 func IsNewReplicated(disk client.Disk) bool { return disk.Address() == Replicated }
 
+// HasReplicatedAddress reports whether a disk is an existing replicated disk.
 func HasReplicatedAddress(disk client.Disk) bool { return site.IsReplicated(disk.Address()) }
 
-// IsReplicated reports a replicated disk, whether it has its address yet or not.
+// IsReplicated reports whether a disk is replicated, whether it has its address yet or not.
 func IsReplicated(disk client.Disk) bool {
 	return IsNewReplicated(disk) || site.IsReplicated(disk.Address())
 }

@@ -235,7 +235,8 @@ func (c *ServiceCheck) setOption(name, text string) (err error) {
 	case "secret":
 		c.Secret, err = word, CheckName(word)
 	case "severity":
-		if c.Warns = strings.EqualFold(word, "warning"); !c.Warns {
+		c.Warns = strings.EqualFold(word, "warning")
+		if !c.Warns {
 			err = errors.New("write severity=warning, or leave it out for a critical check")
 		}
 	}
@@ -284,7 +285,8 @@ func unescape(text string) (plain string, _ error) {
 		if err != nil {
 			return "", errors.New(`a backslash must begin \r, \n, \t, \\, \, or \xHH`)
 		}
-		if plain += text[:at]; isRune {
+		plain += text[:at]
+		if isRune {
 			plain += string(r)
 		} else {
 			plain += string([]byte{byte(r)})

@@ -46,7 +46,7 @@ func Check(s client.Spec, in Commands) error {
 	return checkKVM(s)
 }
 
-// Apply changes s, which belongs to a VM that is off or not. The caller must check the result.
+// Apply applies changed settings to s. off says whether the VM is off, which some changes require. The caller must check the result.
 func Apply(c client.Changes, s *client.Spec, off bool) error {
 	all := fields()
 	for _, name := range slices.Sorted(maps.Keys(c)) {

@@ -60,15 +60,15 @@ const (
 	History    Topic = "The archive"
 )
 
-// Reach says what somebody can get at who may choose a setting. Tokens with limits are judged by it.
+// Reach says what a user can gain access to by choosing a setting. It decides whether a limited token may change the setting.
 type Reach uint8
 
 // The reaches.
 const (
 	Unjudged  Reach = iota // closed to all tokens with limits
-	Harmless               // or the daemon judges each value, as it does for disks and networks
-	IntoGuest              // it can decide what runs in the guest, as init=/bin/sh, a boot from the network or cloud-init's address does
-	IntoHost               // it names a file of a host, or takes its CPUs from other VMs
+	Harmless               // nothing, or the daemon checks each value, as it does for disks and networks
+	IntoGuest              // the setting can decide what runs in the guest, as init=/bin/sh, a boot from the network or cloud-init's address does
+	IntoHost               // the setting names a file of a host, or takes a host's CPUs from other VMs
 )
 
 // ReachOf returns the reach of a field of client.Spec, by its name in JSON.
@@ -108,9 +108,9 @@ type Setting struct {
 	// OnlyOffFor says the same of a change from or to this value.
 	OnlyOffFor string
 
-	// Release is the first whose daemons honour the setting, if that is 0.7 or later.
+	// Release is the first release whose daemons honour the setting. It is zero for settings from before 0.7.
 	Release client.Release
-	// NamesValue says that the errors of Check begin with the one of several values that is wrong.
+	// NamesValue is for a setting with several values. It says that the errors of Check begin with the value that is wrong.
 	NamesValue bool
 
 	Choices []string

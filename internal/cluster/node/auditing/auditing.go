@@ -37,7 +37,7 @@ type Trail struct {
 
 // remoteCopy is what another server is known to have.
 type remoteCopy struct {
-	boot  string      // it may have lost its drive between two boots
+	boot  string      // sizes is valid only for this boot, because the server may lose its drive between two boots
 	sizes audit.Sizes // nil if it has to be asked
 }
 
@@ -49,7 +49,8 @@ func NewTrail(lh *local.Host, rc *records.Records, ps *peers.Peers) *Trail {
 
 // Note records a request, and logs it.
 func (t *Trail) Note(e client.AuditEntry) {
-	if e.Host = t.records.Self(); t.writer.Note(e) {
+	e.Host = t.records.Self()
+	if t.writer.Note(e) {
 		t.Noted.Raise()
 		t.local.Log.Info("audit", "kind", e.Kind, "by", e.By, "from", e.From, "request", e.Request, "status", e.Status)
 	}
@@ -77,7 +78,7 @@ func (t *Trail) List(_ context.Context, query url.Values) ([]client.AuditEntry, 
 	return entries, err
 }
 
-// Sizes tells another machine what this one has.
+// Sizes tells another machine how much of each segment this machine has.
 func (t *Trail) Sizes(context.Context) (audit.Sizes, error) { return t.store.Sizes() }
 
 // Receive takes a piece from another machine.
@@ -104,7 +105,8 @@ func (t *Trail) Spread(ctx context.Context) error {
 		}
 		sending.Go(func() {
 			if err := t.send(ctx, server, own, known); err != nil {
-				if known.sizes = nil; up {
+				known.sizes = nil
+				if up {
 					errs[i] = err
 				}
 			}

@@ -80,6 +80,7 @@ func (f *fetch) intact() bool {
 	return f.verified != nil
 }
 
+// BootCache returns the directory in which this host keeps pinned boot files.
 func (bc *Cache) BootCache() image.BootCache {
 	return image.BootCache{Dir: filepath.Join(bc.local.State, bootDir), Limit: core.MaxBootBytes}
 }
@@ -132,7 +133,7 @@ func (bc *Cache) runFetch(ctx context.Context, f *fetch, spec client.Spec, peers
 	bc.local.Kick()
 }
 
-// fetchFiles is CacheBootFiles as a task, which downloads from some peers.
+// fetchFiles runs CacheBootFiles as a task, and downloads missing files from the given peers.
 func (bc *Cache) fetchFiles(ctx context.Context, spec client.Spec, peers []client.Node) (verified map[string]fs.FileInfo, err error) {
 	do := func(ctx context.Context, _ func(client.Progress)) (err error) {
 		verified, err = bc.CacheBootFiles(spec, func(sum string, put func(io.Reader) error) error { return bc.Download(ctx, peers, sum, put) })
@@ -184,7 +185,8 @@ func (bc *Cache) CacheBootFiles(spec client.Spec, download func(sum string, put 
 		switch {
 		case *item.Pin == "":
 		case item.kind == KindImage:
-			if err = bc.cacheImage(item, get); err == nil {
+			err = bc.cacheImage(item, get)
+			if err == nil {
 				path := image.ManifestPath(cache.ImageDir(*item.Pin))
 				verified[path], err = os.Stat(path)
 			}
@@ -197,7 +199,7 @@ func (bc *Cache) CacheBootFiles(spec client.Spec, download func(sum string, put 
 			return nil, err
 		}
 	}
-	if pins.Seed != "" { // it is the image's, unless the VM was pinned to another image while it ran
+	if pins.Seed != "" { // The seed is usually one of the image's files, but not if the VM was pinned to another image while it ran.
 		if err := get("cloud-init seed", pins.Seed, "", openRegular); err != nil {
 			return nil, err
 		}
@@ -278,8 +280,8 @@ func (bc *Cache) Update(ctx context.Context, s *registry.Snapshot, now time.Time
 	}
 }
 
-// sweep removes what no VM needed at this sweep and at the one before. So the files of a VM that is
-// about to be made stay.
+// sweep removes the files that no VM needed at this sweep or at the previous one. The delay protects the files of a VM that is
+// about to be created.
 func (bc *Cache) sweep(cache image.BootCache, vms []client.VM) error {
 	needed, pinned := map[string]bool{}, map[client.Pins]bool{}
 	for _, v := range vms {
@@ -371,7 +373,7 @@ func (bc *Cache) ImportBootFiles(pins client.Pins, staging string) error {
 		return bc.cacheFile(sum, func(put func(io.Reader) error) error { return put(f) })
 	}
 	var err error
-	if pins.Image != "" { // first, as it lists others
+	if pins.Image != "" { // The manifest comes first, because it lists the other files.
 		err = keep(pins.Image)
 	}
 	var sums []string

@@ -82,7 +82,7 @@ func newerCards(s client.Spec) []string {
 	return nil
 }
 
-// JudgeCards is judgeBridge, and also refuses cards that some host's daemon would leave out, or that would take a machine's address.
+// JudgeCards checks the hosts' findings about a VM's bridges and routed card. It also refuses cards that an older daemon would leave out.
 func JudgeCards(q bootRequest, findings []Finding) (warnings []string, err error) {
 	older := hostsWhere(findings, func(f Finding) bool {
 		return client.Missing(f.err) || f.err != nil && client.UnknownField.MatchString(f.err.Error())

@@ -30,15 +30,15 @@ const (
 	kindSecondDisc = "second ISO image"
 	discDir        = "discs"
 
-	discTime = 30 * time.Minute // that a host may take to hash and copy an image
+	discTime = 30 * time.Minute // how long a host may take to hash and copy an ISO image
 )
 
-// DiscSpec is a spec that names nothing but an image.
+// DiscSpec returns a spec that names nothing but an ISO image.
 func DiscSpec(file, sum string) client.Spec {
 	return client.Spec{CDROM: file, Pins: &client.Pins{CDROM: sum}}
 }
 
-// PinDisc finds what a drive is to hold on any host, and returns its hash. That is empty if there is no image.
+// PinDisc finds an ISO image on any host, and returns its hash. The hash is empty for an empty drive.
 func (bf *Finder) PinDisc(ctx context.Context, s *registry.Snapshot, file string) (string, error) {
 	if file == "" || file == client.EmptyDrive {
 		return "", nil
@@ -50,7 +50,7 @@ func (bf *Finder) PinDisc(ctx context.Context, s *registry.Snapshot, file string
 	return f.Sum, CheckPins(&client.Pins{CDROM: f.Sum})
 }
 
-// SpreadDisc returns when the hosts of a VM's copies have an image. The others fetch it once the record names it.
+// SpreadDisc returns once the hosts of a VM's copies have an ISO image. The other hosts fetch it when the VM's record names it.
 func (bc *Cache) SpreadDisc(ctx context.Context, s *registry.Snapshot, vm string, spec client.Spec) error {
 	hosts := bc.records.VMHosts(s)
 	errs := make([]error, len(hosts))

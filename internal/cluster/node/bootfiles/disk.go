@@ -65,7 +65,7 @@ func (bf *Finder) localImageDisk(name, manifest string, slot int) (string, error
 
 // withImageDisk opens the image disk that another host asks for. No guest can write to it while use runs.
 func (bf *Finder) withImageDisk(query url.Values, use func(f *os.File, size uint64)) error {
-	slot, _ := strconv.Atoi(query.Get("slot")) // none is the first
+	slot, _ := strconv.Atoi(query.Get("slot")) // The default is the first disk.
 	path, err := bf.localImageDisk(query.Get("image"), query.Get("manifest"), slot)
 	if err != nil {
 		return api.Refuse("%w", err)
@@ -105,7 +105,7 @@ func (bf *Finder) ServeImageDisk(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// maxRanges keeps the list of a disk's data ranges below maxAnswer.
+// maxRanges keeps the list of a disk's data ranges below peers.MaxAnswer.
 const maxRanges = 1 << 18
 
 // ImageRanges returns the parts of an image's disk that are not holes.
@@ -129,7 +129,7 @@ type peerDisk struct {
 
 func (d *peerDisk) Size() uint64 { return d.size }
 
-// NextData returns the first range from off on that is not a hole. Without one, both are the size.
+// NextData returns the first range from off on that is not a hole. If there is none, start and end are the disk's size.
 func (d *peerDisk) NextData(off uint64) (start, end uint64, err error) {
 	if d.ranges == nil {
 		body, err := d.get("disk-ranges", 0)
@@ -221,7 +221,7 @@ func (bf *Finder) ImageDisk(s client.Spec, slot int) (uint64, error) {
 	return uint64(st.Size()), nil
 }
 
-// imageFor returns what a new disk of a VM gets from its image, which must fit.
+// imageFor reports whether a VM's image has data for the new disk in a slot. It fails if that data does not fit.
 func (bf *Finder) imageFor(s client.Spec, slot int) (fill bool, err error) {
 	size, err := bf.ImageDisk(s, slot)
 	if err != nil || size == 0 {

@@ -83,6 +83,7 @@ type bootRequest struct {
 	Fetch    bool         `json:"fetch,omitempty"` // download x86-64 firmware that the host lacks
 }
 
+// BootRequestOf returns the part of a spec that hosts ask each other about.
 func BootRequestOf(s client.Spec) bootRequest {
 	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, CDROM: vmspec.Disc(s, 0), Second: vmspec.Disc(s, 1),
 		Network: s.Network, Cards: newerCards(s), Pins: s.Pins}
@@ -124,9 +125,9 @@ const surveyTime = 20 * time.Second
 // Survey asks all hosts that run VMs. This host's answer comes first.
 func (bf *Finder) Survey(ctx context.Context, s *registry.Snapshot, q bootRequest) []Finding {
 	hosts := bf.records.VMHosts(s)
-	list, patience := make([]Finding, len(hosts)), surveyTime
+	list, timeout := make([]Finding, len(hosts)), surveyTime
 	if q.CDROM != "" || q.Second != "" {
-		patience = discTime
+		timeout = discTime
 	}
 	var asking sync.WaitGroup
 	for i, h := range hosts {
@@ -137,7 +138,7 @@ func (bf *Finder) Survey(ctx context.Context, s *registry.Snapshot, q bootReques
 			case !up && time.Since(h.Joined) > surveyTime: // a host that has just joined may not have a heartbeat yet
 				list[i].err = errors.New("the host is down")
 			default:
-				list[i].err = bf.peers.AskPeer(ctx, h, patience, "POST", "images/find", q, &list[i])
+				list[i].err = bf.peers.AskPeer(ctx, h, timeout, "POST", "images/find", q, &list[i])
 			}
 			list[i].host = h.Name
 		})
@@ -257,7 +258,7 @@ func (bf *Finder) CheckBootFits(spec client.Spec) (checked bool, err error) {
 	return true, api.Refuse("the VM could not boot: %s", tooSmall)
 }
 
-// readBootFile reads a kernel, an initrd or firmware. No path is no file.
+// readBootFile reads a kernel, an initrd or firmware. It returns nil for an empty path.
 func readBootFile(path string) ([]byte, error) {
 	if path == "" {
 		return nil, nil

@@ -31,9 +31,9 @@ const (
 )
 
 // markFirmware records in a spec whether its pinned files are x86-64 firmware.
-func markFirmware(s *client.Spec, is bool, imageArch string) error {
+func markFirmware(s *client.Spec, isPCFirmware bool, imageArch string) error {
 	s.Labels = slices.DeleteFunc(slices.Clone(s.Labels), func(l string) bool { return l == specs.FirmwareLabel })
-	if !is {
+	if !isPCFirmware {
 		return vmspec.CheckWithoutPCFirmware(*s)
 	}
 	if imageArch == string(image.RISCV64) && s.Kernel == "" {
@@ -43,7 +43,7 @@ func markFirmware(s *client.Spec, is bool, imageArch string) error {
 	return vmspec.CheckPCFirmware(*s)
 }
 
-// WarnOfOlderHosts is allowForOlderHosts, except for a VM that such hosts never run.
+// WarnOfOlderHosts returns the warnings about hosts with an older release. Like allowForOlderHosts, it may remove the seed from the pins.
 func WarnOfOlderHosts(vm string, s client.Spec, older []string) (warnings []string) {
 	if !specs.BootsPCFirmware(s) {
 		return allowForOlderHosts(vm, s.Pins, older)
@@ -83,7 +83,7 @@ func (bf *Finder) findFirmware(q bootRequest) (found, error) {
 		f.PCFirmware = err == nil && image.IsFirmwareFile(q.Firmware)
 		return f, err
 	}
-	path, err := bf.firmwareFile(context.Background(), q.Firmware, q.Fetch) // It goes on if the survey gives up.
+	path, err := bf.firmwareFile(context.Background(), q.Firmware, q.Fetch) // The download continues if the survey times out.
 	if err != nil {
 		return found{}, err
 	}

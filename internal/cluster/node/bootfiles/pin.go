@@ -33,7 +33,8 @@ func OlderHosts(findings []Finding) []string {
 	return hostsWhere(findings, func(f Finding) bool { return client.Missing(f.err) })
 }
 
-// allowForOlderHosts leaves out the seed if there are such hosts: a backup there could not serve the device.
+// allowForOlderHosts warns of hosts that know no pins. If there are any, it removes the seed, because a backup there could not
+// provide that device.
 func allowForOlderHosts(vm string, pins *client.Pins, older []string) (warnings []string) {
 	for _, h := range older {
 		warnings = append(warnings, h+" runs an older tandem, and needs its own copy of what "+vm+" boots until it is upgraded")
@@ -148,4 +149,5 @@ func CheckPins(p *client.Pins) error {
 	return nil
 }
 
+// ErrNoBridge means that no host has a usable bridge for a VM's card.
 var ErrNoBridge = errors.New("no host can connect this VM to its bridge")

@@ -43,7 +43,7 @@ func Of(ctx context.Context, v client.VM, slot int, copyOf func(disk string) str
 	defer cancel()
 	d, err := snapshot.Look(ctx, disk)
 	if err != nil {
-		return client.Unused // nor does the guest reach it
+		return client.Unused // The guest can't reach the disk either.
 	}
 	defer d.Close()
 	return examine(ctx, snapshot.Bytes{Source: d}, int64(d.Size()), slot)
@@ -76,8 +76,8 @@ func examine(ctx context.Context, disk io.ReaderAt, size int64, slot int) client
 	return client.Unused
 }
 
-// mounted reports whether a file system of a disk is in use. Of ext4 the disk itself tells;
-// others are believed to be on a VM's first disk.
+// mounted reports whether a file system on a disk is mounted. An ext4 file system records that. Other file systems are assumed to
+// be mounted if they are on the VM's first disk.
 func mounted(disk io.ReaderAt, size int64, first bool) bool {
 	areas := []part.Partition{{Size: size}}
 	if list, err := part.Read(disk, size); err == nil {
@@ -85,14 +85,16 @@ func mounted(disk io.ReaderAt, size int64, first bool) bool {
 	}
 	for _, a := range areas {
 		area := io.NewSectionReader(disk, a.Start, a.Size)
-		if fs, err := ext4.OpenReader(area, a.Size); err == nil && fs.Unreplayed() || first && otherFS(area) {
+		fs, err := ext4.OpenReader(area, a.Size)
+		isMountedExt4 := err == nil && fs.Unreplayed()
+		if isMountedExt4 || first && otherFS(area) {
 			return true
 		}
 	}
 	return false
 }
 
-// otherFS reports file systems that don't say whether they are mounted.
+// otherFS reports whether an area has a file system or volume that does not record whether it is mounted.
 func otherFS(area io.ReaderAt) bool {
 	for _, m := range []struct {
 		at    int64

@@ -22,7 +22,7 @@ import (
 	"tandem/internal/host/control"
 )
 
-// Keep begins to work on the pending changes that are this host's to make.
+// Keep starts a goroutine for each VM with a pending change that this host is responsible for.
 func (ch *Changer) Keep(ctx context.Context, s *registry.Snapshot) {
 	for _, v := range s.VMs {
 		if c, pending := v.PendingChange(); !pending || driverOf(s, v, c) != ch.records.Self() {
@@ -37,8 +37,8 @@ func (ch *Changer) Keep(ctx context.Context, s *registry.Snapshot) {
 	}
 }
 
-// driverOf returns the one host that works on a change: the primary's, because it sees the primary's state. If the VM is off, or
-// that host runs an older release, it is the host that has taken the request, or else any.
+// driverOf returns the one host that works on a change. That is the primary's host, because it sees the primary's state. If the VM
+// is off, or that host runs an older release, it is the host that received the request, or else the first host that is up.
 func driverOf(s *registry.Snapshot, v client.VM, c client.HardwareChange) string {
 	if h, _ := s.Node(s.Claims[v.Name].Node); h.Release >= client.Release07 && !isOff(s, v) {
 		return h.Name
@@ -55,21 +55,21 @@ func driverOf(s *registry.Snapshot, v client.VM, c client.HardwareChange) string
 	return c.Host
 }
 
-// attempt is what one primary has answered about one change. A daemon that lacks it asks again.
+// attempt is what one primary has answered about one change. It is only in memory, so a restarted daemon asks again.
 type attempt struct {
-	change, primary string // the ID and the token
+	change, primary string // the change's ID, and the primary's token
 	accepted        bool
 	refusal         error
-	entry           *uint64 // of the log, by which the primary had the change
+	entry           *uint64 // a log entry by which the primary had made the change
 }
 
-// drive works on a VM's changes for as long as one is pending and is this host's.
+// drive works on a VM's changes as long as one is pending and this host is responsible for it.
 func (ch *Changer) drive(ctx context.Context, name string) {
 	var a attempt
 	for ctx.Err() == nil {
 		c, s, err := ch.records.View(ctx)
 		if err != nil {
-			return // its controller calls Keep again
+			return // The controller calls Keep again.
 		}
 		v, _ := s.VM(name)
 		change, pending := v.PendingChange()
@@ -91,7 +91,8 @@ func (ch *Changer) drive(ctx context.Context, name string) {
 		case converge.Order:
 			err = ch.order(ctx, s, v, change, &a)
 		case converge.Offline:
-			if err = ch.prepare(ctx, s, v, change, ""); err == nil || isRefusal(err) {
+			err = ch.prepare(ctx, s, v, change, "")
+			if err == nil || isRefusal(err) {
 				err = ch.endOffline(ctx, v, change, err)
 			}
 		case converge.Commit:
@@ -100,7 +101,7 @@ func (ch *Changer) drive(ctx context.Context, name string) {
 		case converge.Undo:
 			err = ch.end(ctx, c, s, v, change, a.refusal)
 		case converge.Wait:
-			if report.Run == converge.Running { // the primary has no way to call
+			if report.Run == converge.Running { // The primary can't notify us, so poll.
 				time.Sleep(local.LookTime)
 			} else {
 				ch.records.AwaitChange(ctx, s)
@@ -113,7 +114,7 @@ func (ch *Changer) drive(ctx context.Context, name string) {
 	}
 }
 
-// reload reads the records for a step that changes something. It fails if the VM or its claim is no longer that of a view.
+// reload reads the records before a step that changes something. It fails if the VM or its claim differs from that in view.
 func (ch *Changer) reload(ctx context.Context, view *registry.Snapshot, name string) (*etcd.Client, *registry.Snapshot, client.VM, error) {
 	c, s, v, err := ch.records.LoadVM(ctx, name)
 	if was, _ := view.VM(name); err == nil && (v.Revision != was.Revision || s.Claims[name] != view.Claims[name]) {
@@ -122,13 +123,13 @@ func (ch *Changer) reload(ctx context.Context, view *registry.Snapshot, name str
 	return c, s, v, err
 }
 
-// isRefusal reports whether an error says that something was not done and will not be. After any other, that is unknown.
+// isRefusal reports whether an error means that an order was not carried out and never will be. After any other error, the outcome is unknown.
 func isRefusal(err error) bool {
 	f, is := errors.AsType[client.Failure](err)
 	return is && f.Code != http.StatusServiceUnavailable && !records.Silent(err)
 }
 
-// report asks the primary about a change. Of a primary under an older daemon, only its answers are known.
+// report asks the primary about a change. If the primary runs under an older daemon, only its answers to orders are available.
 func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, a *attempt) converge.Report {
 	primary := observe.InstanceOf(s, v).Primary
 	switch {
@@ -173,7 +174,7 @@ func (ch *Changer) order(ctx context.Context, s *registry.Snapshot, v client.VM,
 	case err != nil:
 	case o == nil:
 		err = api.NotFound("order", string(c.Kind))
-	case host == ch.records.Self(): // Send would follow a failover, after which the change is another host's
+	case host == ch.records.Self(): // Send would follow a failover, after which another host is responsible for the change.
 		err = ch.relay.OrderHere(v.Name, o)
 	default:
 		_, _, err = ch.relay.Send(ctx, v.Name, o)

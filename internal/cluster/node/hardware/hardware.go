@@ -29,10 +29,10 @@ import (
 	"tandem/internal/host/control"
 )
 
-// changeTime is how long a request waits for its turn, and then for its outcome.
+// changeTime is how long a request waits for an earlier change to end, and then again for its own outcome.
 const changeTime = time.Minute
 
-// Changer takes the requests for changes, and makes the changes that are this host's to make.
+// Changer receives requests for changes, and carries out the changes that this host is responsible for.
 type Changer struct {
 	local   *local.Host
 	records *records.Records
@@ -114,7 +114,7 @@ func (ch *Changer) store(ctx context.Context, name string, plan Plan, id *string
 	return c.SaveVM(ctx, s, v)
 }
 
-// checkPrimary refuses a change that nobody could begin now.
+// checkPrimary refuses a change if the primary or its daemon is unreachable.
 func (ch *Changer) checkPrimary(ctx context.Context, name string) error {
 	p, s, _, err := ch.relay.Find(ctx, name)
 	if err != nil {

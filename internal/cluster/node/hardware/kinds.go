@@ -14,7 +14,7 @@ import (
 	"tandem/internal/host/site"
 )
 
-// orderOf returns what the primary is asked for, or nil for a change of a later release.
+// orderOf returns the order that makes the primary carry out a change, or nil if the kind of change is from a later release.
 func orderOf(c client.HardwareChange) control.Order {
 	switch c.Kind {
 	case client.ChangeAttach:
@@ -63,7 +63,7 @@ func apply(s *registry.Snapshot, v *client.VM, c client.HardwareChange, now time
 		specs.PutDisk(spec, c.Slot, client.EmptyDrive, 0)
 		v.NoteDiskChange(client.DiskChange{At: now, Slot: c.Slot, Old: c.Disk.Address()})
 	case client.ChangeResize:
-		if c.Slot < len(spec.Sizes) { // else its size is asked for at each start
+		if c.Slot < len(spec.Sizes) { // Without a recorded size, the disk is measured at each start.
 			spec.Sizes[c.Slot] = max(spec.Sizes[c.Slot], c.Bytes)
 		}
 	case client.ChangeDisc:
@@ -79,7 +79,7 @@ func apply(s *registry.Snapshot, v *client.VM, c client.HardwareChange, now time
 	}
 }
 
-// currentHosts lists the hosts that have all writes to the disk of a change. No backup is made while that is pending.
+// currentHosts lists the hosts that have a current copy of the disk that a change names. No new backup is made while the change is pending.
 func currentHosts(s *registry.Snapshot, v client.VM, c client.HardwareChange) (hosts []string) {
 	for _, h := range s.Nodes {
 		if s.Storage[h.Name].VMs[v.Name].Current(s.Claims[v.Name], []string{c.Disk.Address()}) {
@@ -100,13 +100,13 @@ func holdersOf(s *registry.Snapshot, vm string, backups []string) (hosts []strin
 	return hosts
 }
 
-// detached describes a replicated disk that is being taken out of its VM. If the VM is off, the marks of the disk tell who has it.
+// detached describes a replicated disk that is being detached. If the VM is off, the disk's marks show which hosts have a current copy.
 func detached(s *registry.Snapshot, v client.VM, c client.HardwareChange) client.DetachedDisk {
 	d := client.DetachedDisk{Disk: c.Disk.Address(), Size: v.Spec.Sizes[c.Slot], Hosts: c.Holders}
 	if len(d.Hosts) == 0 {
 		d.Hosts = currentHosts(s, v, c)
 	}
-	if len(d.Hosts) == 0 { // its report is still to come
+	if len(d.Hosts) == 0 { // The host that owns the claim has not reported its copy yet.
 		d.Hosts = append(d.Hosts, s.Claims[v.Name].Node)
 	}
 	return d

@@ -16,7 +16,7 @@ import (
 
 // A store creates a VM's disk if the request gives its size.
 
-// newDisks are those that were made for a VM.
+// newDisks are the disks that were created in stores for a VM.
 type newDisks struct {
 	Slots []int
 	disks []string // their addresses
@@ -41,7 +41,7 @@ func MakeDisks(ctx context.Context, s *client.Spec) (made newDisks, err error) {
 			}
 			continue
 		case !nbd.Absent(err):
-			continue // its server can't be asked: then the size is taken as it was given
+			continue // The server can't be asked, so the requested size is trusted.
 		}
 		if err := nbd.Make(ctx, disk, s.Sizes[i]); err != nil {
 			made.Drop()
@@ -57,7 +57,7 @@ func (m newDisks) Drop() {
 	ctx, cancel := context.WithTimeout(context.Background(), storeTime)
 	defer cancel()
 	for _, disk := range m.disks {
-		_ = nbd.Remove(ctx, disk, wire.User{}) // else it is there when somebody looks for it
+		_ = nbd.Remove(ctx, disk, wire.User{}) // After a failure, the empty disk stays in the store.
 	}
 }
 
@@ -83,7 +83,7 @@ func MakeAll(ctx context.Context, s client.Spec, slots []int) (made newDisks, er
 	defer cancel()
 	for _, i := range slots {
 		disk := s.Disks[i].Address()
-		if site.IsReplicated(disk) { // the host that fills it makes it
+		if site.IsReplicated(disk) { // The host that fills a replicated disk also creates it.
 			continue
 		}
 		if err := nbd.Make(ctx, disk, s.Sizes[i]); err != nil {

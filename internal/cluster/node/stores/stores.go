@@ -22,11 +22,12 @@ import (
 	"tandem/internal/host/site"
 )
 
-// Two VMs that write to one disk ruin it. The records say which VM owns a disk, whether it runs or not. A store also knows of
-// owners that are not in the records (package store, owner.go), and keeps the second VM out if two were accepted at the same
-// moment.
+// Two VMs that write to one disk corrupt it. The rule: a writable disk belongs to one VM, unless all its VMs share it on purpose.
+// The records say which VM owns a disk, whether that VM runs or not, and a request for an owned disk is refused. That check is not
+// atomic, and can't see other clusters. So the store also records an owner (package store, owner.go), and keeps a second VM out.
+// Other NBD servers have no such owner, so only the first check protects their disks.
 
-// UsedBy finds another VM that has a disk, among the VMs that match.
+// UsedBy finds a VM other than vm that has a disk, among the VMs for which counts is true.
 func UsedBy(ctx context.Context, s *registry.Snapshot, vm string, disk client.Disk, counts func(client.VM) bool) (by client.VM, found bool) {
 	if disk.IsEmpty() {
 		return by, false
@@ -92,7 +93,7 @@ func release(ctx context.Context, s *registry.Snapshot, vm, disk string) error {
 	defer cancel()
 	d, err := nbd.DialReader(ctx, disk, func() {})
 	if err != nil {
-		return nil // an unknown server, or none: who asks for the size tells
+		return nil // The server is unreachable or not a tandem store. Measuring the disk reports that.
 	}
 	owner := d.Owner()
 	d.Close()
@@ -211,7 +212,7 @@ func Inherit(ctx context.Context, cluster, vm, disk string, force bool) (epoch u
 	owner := d.Owner()
 	d.Close()
 	if !owner.Known() || owner.Realm != cluster || owner.VM != vm {
-		return 0, nil // acquire judges
+		return 0, nil // Acquire decides whether the VM may have the disk.
 	}
 	free := nbd.Free
 	if force {

@@ -22,12 +22,12 @@ import (
 
 // leftover is one host's copies of some disks that no VM keeps.
 type leftover struct {
-	host, vm string // vm names their directory
+	host, vm string // vm is the former VM, whose directory has the files
 	files    registry.DiskFiles
-	current  bool // by the last claim of that VM
+	current  bool // the files are current for the last claim of that VM
 }
 
-// adoption is what a new VM adopts.
+// adoption describes the leftover disks that a new VM takes over.
 type adoption struct {
 	leftover
 	disks map[int]string // their old addresses, by slot
@@ -67,7 +67,7 @@ func (cr *Creator) planAdoption(ctx context.Context, spec *client.Spec) (a adopt
 	return a, nil
 }
 
-// newestLeftover chooses the copies of some disks that a new VM gets. They must be whole, and on one host.
+// newestLeftover chooses the copies of some disks that a new VM gets. They must be complete, and all on one host.
 func newestLeftover(s *registry.Snapshot, disks []string) (leftover, error) {
 	var list []leftover
 	for _, h := range s.Nodes {
@@ -123,7 +123,7 @@ func (a adoption) addTo(f *disks.Filling, v client.VM) {
 	}
 }
 
-// warnings say which copy is adopted, unless it is known to be the last one.
+// warnings tells the user which copy is adopted, unless that copy is known to be current.
 func (a adoption) warnings() []string {
 	if len(a.disks) == 0 || a.current {
 		return nil

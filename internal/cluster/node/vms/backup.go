@@ -64,7 +64,9 @@ func definitionsOf(s *registry.Snapshot) client.Backup {
 	b := client.Backup{Version: client.BackupVersion, Made: time.Now().UTC(), Cluster: s.Identity.ID, Epochs: map[string]uint64{}, VMs: []client.VM{}, Tokens: []client.APIToken{}, Schedules: map[string]client.Schedule{}, Copies: map[string]int{},
 		Verifications: map[string]client.VerifyScheduleRequest{}}
 	for _, v := range s.VMs {
-		if f := s.Filling(v); v.Deleted || f != nil && len(f.New) > 0 { // it is still being made
+		f := s.Filling(v)
+		beingCreated := f != nil && len(f.New) > 0
+		if v.Deleted || beingCreated {
 			continue
 		}
 		b.VMs, b.Epochs[v.Name] = append(b.VMs, v), s.Claims[v.Name].Epoch
@@ -127,12 +129,12 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 	v := client.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached,
 		DiskChanges: old.DiskChanges, Variables: q.Variables}
 	start, replicated := v.Power, len(specs.ReplicatedDisks(v.Spec)) > 0
-	v.Power = start && !replicated // until it is known which copy of its disks counts
+	v.Power = start && !replicated // A VM with replicated disks stays off until its newest copy has been chosen.
 	if err := cr.register(ctx, c, s, v); err != nil {
 		return nil, err
 	}
 	cr.records.RecordRequest(ctx, c, v.Name, 0, "restored from a backup; FT %v, started %v", v.FT, start)
-	if err := restoreNotes(ctx, c, s, v, q); err != nil || !replicated {
+	if err := restoreScheduleAndTemplate(ctx, c, s, v, q); err != nil || !replicated {
 		return v, err
 	}
 	return cr.restoreReplicated(ctx, s, v, q.Copies, start)
@@ -143,7 +145,7 @@ func (cr *Creator) restoreReplicated(ctx context.Context, s *registry.Snapshot, 
 	setPower := func(v *client.VM) { v.Power, v.Asked = start, v.Revision }
 	host, err := newestCopy(s, v, had)
 	if err != nil {
-		if start { // no copy is current, so it can't start, and the status shows it as down
+		if start { // The VM can't start without a current copy, but the status then shows it as down.
 			if _, err := cr.records.Change(ctx, v.Name, setPower); err != nil {
 				return v, err
 			}
@@ -157,8 +159,9 @@ func (cr *Creator) restoreReplicated(ctx context.Context, s *registry.Snapshot, 
 	return cr.records.Change(ctx, v.Name, setPower)
 }
 
-// restoreNotes restores the records that are kept beside a VM. Its snapshots were on the old hosts.
-func restoreNotes(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, q client.RestoreRequest) (err error) {
+// restoreScheduleAndTemplate restores a VM's schedule and its mark as a template. The schedule's list of snapshots is dropped,
+// because those were on the old hosts.
+func restoreScheduleAndTemplate(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, q client.RestoreRequest) (err error) {
 	if r := q.Schedule; r != nil {
 		err = c.SaveSchedule(ctx, s, v.Name, &registry.Schedule{Made: v.Made, Every: r.Every, Keep: r.Keep, Next: r.Next})
 	}
@@ -168,7 +171,7 @@ func restoreNotes(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v c
 	return err
 }
 
-const maxEpoch = 1 << 40 // of a backup that is believed
+const maxEpoch = 1 << 40 // the highest epoch that is accepted from a backup file or a store
 
 func restoreToken(ctx context.Context, c *etcd.Client, t client.APIToken) error {
 	if _, ok := access.TokenOf(t); !ok || t.ID == "" || !etcd.ValidName(t.ID) {
@@ -200,8 +203,11 @@ func (cr *Creator) backUpVariables(ctx context.Context, vms []client.VM) (all ma
 	return all, nil
 }
 
-// newestCopy finds the host whose copies of a VM's disks were current when its cluster was lost, or
-// says why that is unknown. It needs as many copies as the VM had: a missing one may be the newest.
+// newestCopy finds the host whose copies of a VM's disks were current when its cluster was lost, or says why that is unknown.
+//
+// The rule: without the old cluster's records, the copy whose mark names the highest epoch is the newest. That holds only if all
+// of the VM's copies are present, because a missing one may have a higher epoch, and only if no other copy names another owner of
+// the same epoch, because only the lost records knew which owner won. had is the number of copies that the VM had.
 func newestCopy(s *registry.Snapshot, v client.VM, had int) (host string, err error) {
 	var newest registry.Claim
 	rival := ""

@@ -18,7 +18,7 @@ import (
 	"tandem/internal/cluster/vmspec"
 )
 
-// backUpSecrets lists in a backup all that has a secret. With a key, it also adds those things, encrypted.
+// backUpSecrets lists in a backup everything that has a secret. With a key, it also adds the secrets, encrypted with that key.
 func (cr *Creator) backUpSecrets(ctx context.Context, c *etcd.Client, s *registry.Snapshot, b *client.Backup, key seal.PublicKey) error {
 	ledger, err := c.Ledger(ctx)
 	if err != nil {
@@ -55,7 +55,8 @@ func (cr *Creator) backUpSecrets(ctx context.Context, c *etcd.Client, s *registr
 			all.Checks = append(all.Checks, client.VMSecret{VM: v.Name, SecretRequest: client.SecretRequest{Name: name, Value: open(s.SecretsOf(v)[name].Value)}})
 		}
 	}
-	if b.SecretItems = all.Items(); key == "" {
+	b.SecretItems = all.Items()
+	if key == "" {
 		return nil
 	}
 	if unreadable != nil {

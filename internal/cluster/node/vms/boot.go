@@ -31,12 +31,14 @@ func (cr *Creator) prepareBoot(ctx context.Context, q *client.CreateRequest) (wa
 	}
 	findings := cr.finder.Survey(ctx, s, ask)
 	warnings, err = bootfiles.JudgeCards(ask, findings)
-	if warnings, err = excuse(*q, warnings, err); err != nil {
+	if warnings, err = warnIfStartsLater(*q, warnings, err); err != nil {
 		return nil, err
 	}
 	older := bootfiles.OlderHosts(findings)
+	needsPins := image.IsFirmwareKind(q.Spec.Firmware) || q.Spec.CDROM != ""
+	mayStayUnpinned := !needsPins && (len(older) > 0 || startsLater(*q))
 	switch err := bootfiles.Pin(&q.Spec, findings, cr.records.Self()); {
-	case errors.As(err, new(bootfiles.NotFoundError)) && !image.IsFirmwareKind(q.Spec.Firmware) && q.Spec.CDROM == "" && (len(older) > 0 || !q.Start && !q.DryRun):
+	case errors.As(err, new(bootfiles.NotFoundError)) && mayStayUnpinned:
 		return append(warnings, fmt.Sprintf("%v; until you run 'tandem image pin %s', each host boots its own files of that name", err, q.Name)), nil
 	case err != nil:
 		return nil, api.Refuse("%w", err)
@@ -67,7 +69,8 @@ func makeRoomForSeed(s *client.Spec) error {
 	if s.Pins.Seed == "" {
 		return nil
 	}
-	if specs.DropDrives(s); vmspec.FreeSlots(*s) < 0 {
+	specs.DropDrives(s)
+	if vmspec.FreeSlots(*s) < 0 {
 		return api.Refuse("the image %s has a cloud-init seed, which needs a device of its own: give the VM one disk fewer", s.Image)
 	}
 	return nil
@@ -93,7 +96,8 @@ func adoptHardware(q *client.CreateRequest, findings []bootfiles.Finding) (warni
 	}
 	s.Disks = vmspec.OnBuses(s.Disks, h)
 	if len(h.MACs)+len(h.MoreDisks) > 0 {
-		if specs.DropDrives(s); vmspec.FreeSlots(*s) < 0 {
+		specs.DropDrives(s)
+		if vmspec.FreeSlots(*s) < 0 {
 			return nil, api.Refuse("with the hardware of the image %s: %w", s.Image, vmspec.TooManyDevices(-vmspec.FreeSlots(*s)))
 		}
 	}
@@ -101,11 +105,12 @@ func adoptHardware(q *client.CreateRequest, findings []bootfiles.Finding) (warni
 		return nil, api.Refuse("with the hardware of the image %s: %w", s.Image, err)
 	}
 	_, err = bootfiles.JudgeCards(bootfiles.BootRequestOf(*s), findings)
-	_, err = excuse(*q, nil, err) // prepareBoot has the warnings
+	_, err = warnIfStartsLater(*q, nil, err) // prepareBoot has the warnings
 	return warnings, err
 }
 
-// addImageDisks sees that a VM has a disk for each of its image's. A last disk that is replicated is repeated.
+// addImageDisks makes sure that a VM has as many disks as its image. If the last given disk is a new replicated one, it is
+// repeated as often as needed.
 func addImageDisks(s *client.Spec, want int) error {
 	given := slices.IndexFunc(append(slices.Clone(s.Disks), client.EmptyDrive), client.Disk.IsEmpty)
 	if given == 0 || given >= want {

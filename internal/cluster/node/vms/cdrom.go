@@ -62,7 +62,7 @@ func (ed *Editor) changeDisc(ctx context.Context, s *registry.Snapshot, v client
 	})
 }
 
-// setDisc checks what tandem set has done to the CD-ROM drives and the boot order, and pins a new image.
+// setDisc checks the changes of tandem set to the CD-ROM drives and the boot order, and pins any new ISO image.
 func (ed *Editor) setDisc(ctx context.Context, s *registry.Snapshot, v *client.VM, was client.Spec) error {
 	if err := vmspec.CheckWithoutPCFirmware(v.Spec); err != nil && !specs.BootsPCFirmware(v.Spec) {
 		return api.Refuse("%s does not boot through UEFI or BIOS firmware, so it has no CD-ROM drive and no boot order: create the VM with --firmware uefi or bios", v.Name)

@@ -93,8 +93,8 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 	return v, err
 }
 
-// cloneDisks gives a clone disks of its own, and returns the slots that must be filled. Empty drives, read-only disks and
-// disks that are shared on purpose are not.
+// cloneDisks gives a clone disks of its own, and returns the slots that must be filled. It skips empty drives, read-only disks and
+// disks that are shared on purpose.
 func cloneDisks(ctx context.Context, s *client.Spec, of string, q client.CloneRequest) (slots []int, err error) {
 	sizes := s.Sizes
 	s.Disks, s.Sizes = slices.Clone(s.Disks), make([]uint64, len(s.Disks))
@@ -125,7 +125,8 @@ func cloneDisks(ctx context.Context, s *client.Spec, of string, q client.CloneRe
 			if err := specs.CheckPlace(given[0]); err != nil {
 				return nil, err
 			}
-			if disk = disk.At(given[0].Address()); site.IsReplicated(address) {
+			disk = disk.At(given[0].Address())
+			if site.IsReplicated(address) {
 				disk = given[0]
 			}
 			given = given[1:]
@@ -146,8 +147,8 @@ func cloneDisks(ctx context.Context, s *client.Spec, of string, q client.CloneRe
 	return slots, nil
 }
 
-// besideDisk is the address of a clone's disk in the store that the old one is in: web-data of web
-// becomes shop-data of shop.
+// besideDisk returns the address for a clone's disk, in the same store as the original. If web is cloned as shop, the export
+// web-data becomes shop-data.
 func besideDisk(disk, of, name string, number int) string {
 	u, err := url.Parse(disk)
 	if err != nil {

@@ -103,7 +103,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 		checkChangedArchive(ctx, s, v.Spec, client.Spec{}), checkChangedProtection(ctx, s, v.Spec, client.Spec{})); err != nil {
 		return nil, err
 	}
-	if warnings, err = excuse(q, warnings, cr.checkNewSize(s, v)); err != nil {
+	if warnings, err = warnIfStartsLater(q, warnings, cr.checkNewSize(s, v)); err != nil {
 		return nil, err
 	}
 	if _, err := cr.finder.ImageSlots(v.Spec, adopted.without(replicated)); err != nil {
@@ -115,7 +115,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 	if err := observe.CheckFree(s, v.Name); err != nil {
 		return nil, err
 	}
-	if err := checkRoom(s, v); err != nil && q.Start && len(replicated) > 0 { // other VMs wait for room
+	if err := checkRoom(s, v); err != nil && q.Start && len(replicated) > 0 { // A VM without replicated disks can wait for room.
 		return nil, err
 	}
 	host := cmp.Or(adopted.host, cr.records.Self())
@@ -156,7 +156,7 @@ func (cr *Creator) enter(ctx context.Context, c *etcd.Client, s *registry.Snapsh
 	return nil
 }
 
-// firstFilling says how the new disks of a new VM are filled: the first ones get the image's data.
+// firstFilling describes how a new VM's disks are filled. Each new disk for which the image has a disk gets that disk's data.
 func (cr *Creator) firstFilling(v client.VM, made []int) (disks.Filling, error) {
 	f := disks.Filling{Empty: true, Start: v.Power}
 	for _, slot := range made {
@@ -174,13 +174,13 @@ func (cr *Creator) firstFilling(v client.VM, made []int) (disks.Filling, error) 
 
 // register enters a new VM in the records, with its disks and certificates.
 func (cr *Creator) register(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
-	if err := specs.CheckRoute(s, v); err != nil { // a rewind has checked that long ago
+	if err := specs.CheckRoute(s, v); err != nil { // A rewind has checked this too, but possibly long ago.
 		return err
 	}
 	if err := stores.Acquire(ctx, s, v.Name, v.Spec.Disks...); err != nil {
 		return err
 	}
-	round := 0 // to be replaced at its start
+	round := 0 // Certificates of round 0 are replaced when the VM starts.
 	if cr.records.Settled(s) {
 		round = s.Trust.Round
 	}

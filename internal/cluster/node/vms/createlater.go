@@ -11,16 +11,16 @@ import (
 
 // A VM that is created without being started may need a bridge or memory that its hosts get later.
 
-// noRoomError is that no host is large enough for a VM.
+// noRoomError means that no host is large enough for a VM.
 type noRoomError struct{ error }
 
 func (e noRoomError) Unwrap() error { return e.error }
 
-// startsLater reports whether nothing is asked of the hosts yet.
+// startsLater reports whether the VM is only to be created, so that no host has to be able to run it yet.
 func startsLater(q client.CreateRequest) bool { return !q.Start && !q.DryRun }
 
-// excuse turns the lack of a bridge or of room into a warning, if the VM starts later.
-func excuse(q client.CreateRequest, warnings []string, err error) ([]string, error) {
+// warnIfStartsLater turns the lack of a bridge or of room into a warning, if the VM is not started now.
+func warnIfStartsLater(q client.CreateRequest, warnings []string, err error) ([]string, error) {
 	if startsLater(q) && (errors.Is(err, bootfiles.ErrNoBridge) || errors.As(err, new(noRoomError))) {
 		return append(warnings, q.Name+" cannot start yet: "+err.Error()), nil
 	}

@@ -49,7 +49,7 @@ func forNewVM(q client.ImportRequest) bool {
 
 // ServeImport stores the snapshot in a request's body, and creates its VM unless that exists.
 func (cr *Creator) ServeImport(w http.ResponseWriter, r *http.Request) {
-	done, err := cr.importSnapshot(r.Context(), r.URL.Query(), patientBody{r.Body, http.NewResponseController(w)})
+	done, err := cr.importSnapshot(r.Context(), r.URL.Query(), slowBody{r.Body, http.NewResponseController(w)})
 	switch {
 	case errors.Is(err, snapshot.ErrStream):
 		api.Tell(w, api.Fail(http.StatusBadRequest, err))
@@ -63,8 +63,8 @@ func (cr *Creator) ServeImport(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// patientBody is a request's body of any length, whose sender may pause for bodyPause.
-type patientBody struct {
+// slowBody reads a request's body of any length, and lets the sender pause for up to bodyPause.
+type slowBody struct {
 	io.Reader
 	conn *http.ResponseController
 }
@@ -72,7 +72,7 @@ type patientBody struct {
 // bodyPause is generous, because a backup program may fetch the stream from slow storage.
 const bodyPause = 15 * time.Minute
 
-func (b patientBody) Read(p []byte) (int, error) {
+func (b slowBody) Read(p []byte) (int, error) {
 	_ = b.conn.SetReadDeadline(time.Now().Add(bodyPause))
 	defer func() { _ = b.conn.SetReadDeadline(time.Time{}) }()
 	return b.Reader.Read(p)

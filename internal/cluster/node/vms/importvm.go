@@ -30,7 +30,7 @@ import (
 // The definition in a stream is not trusted. The VM boots only files that came with the stream,
 // and gets only new disks: no path and no address of a disk is taken from the definition.
 
-// importedDefinition returns the definition in a stream without its paths, for the VM with a name, or nil if it has none.
+// importedDefinition returns the definition in a stream, without its paths, for a VM called vm. It returns nil if the stream has none.
 func (cr *Creator) importedDefinition(h snapshot.Header, vm string) (*snapshots.Definition, error) {
 	if len(h.Definition) == 0 {
 		return nil, nil
@@ -57,7 +57,8 @@ func (cr *Creator) importedDefinition(h snapshot.Header, vm string) (*snapshots.
 	}
 	pins.DiskHost, pins.DiskSize = "", 0
 	name, firmware := d.Spec.Image, d.Spec.Firmware
-	if d.Spec = cr.cache.PinnedSpec(d.Spec); etcd.ValidName(name) { // An image's name is only a label beside its pin.
+	d.Spec = cr.cache.PinnedSpec(d.Spec)
+	if etcd.ValidName(name) { // The pin identifies the image, so its name is only a label.
 		d.Spec.Image = name
 	}
 	if image.IsFirmwareKind(firmware) {
@@ -153,7 +154,7 @@ func (p *importPlan) chooseDisks(given []client.Disk, sizes map[int]uint64) (war
 	return warnings, nil
 }
 
-// fitPlacement drops the wishes for hosts that this cluster can't meet.
+// fitPlacement drops the preferred host and the required labels that this cluster does not have.
 func fitPlacement(s *registry.Snapshot, spec *client.Spec) (warnings []string) {
 	if _, known := s.Node(spec.Host); !known {
 		spec.Host = ""

@@ -31,7 +31,7 @@ func (cr *Creator) checkNewSize(s *registry.Snapshot, v client.VM) error {
 	if _, err := cr.finder.CheckBootFits(v.Spec); err != nil {
 		return err
 	}
-	if hosts, silent := hostsOf(s); silent == "" { // else the VM may be meant for that host
+	if hosts, silent := hostsOf(s); silent == "" { // If a host is down, the VM may be meant for that host.
 		if err := checkHostsFit(hosts, v.Spec); err != nil {
 			return noRoomError{err}
 		}
@@ -91,7 +91,7 @@ func checkLarger(s *registry.Snapshot, v client.VM, force bool) error {
 	return nil
 }
 
-// hostsOf returns what the hosts that can run VMs offer, and the name of one that is down.
+// hostsOf returns the reports of the servers that are up, and the name of a server that is down, if there is one.
 func hostsOf(s *registry.Snapshot) (hosts []registry.Alive, silent string) {
 	for _, h := range s.Nodes {
 		switch a, up := s.Alive[h.Name]; {
@@ -128,8 +128,8 @@ func checkHostsFit(hosts []registry.Alive, spec client.Spec) error {
 	return api.Refuse("no host with enough memory has room for %d CPUs: give at most %d, or add a larger host", spec.CPUs, largest.CPUs*int(p.CPUFactor))
 }
 
-// checkStarving asks before a guest gets much less memory than it uses. Up to half of what it
-// uses is taken to be cache, which it can do without.
+// checkStarving asks for confirmation before a guest gets much less memory than it uses. Up to half of the memory in use is assumed
+// to be cache, which the guest can do without.
 func checkStarving(vm string, bytes, inUse int64) error {
 	if bytes >= inUse || bytes >= max(inUse/2, tightMemory) {
 		return nil
@@ -137,7 +137,7 @@ func checkStarving(vm string, bytes, inUse int64) error {
 	return client.AskForConfirmation("%s uses about %s of memory now, and with %s its programs may freeze or be killed", vm, image.Bytes(inUse), image.Bytes(bytes))
 }
 
-// checkTarget asks before a guest is told to give back memory that it probably needs.
+// checkTarget asks for confirmation before a guest is told to give back memory that it probably needs.
 func (ed *Editor) checkTarget(ctx context.Context, s *registry.Snapshot, v client.VM, q client.MemoryRequest) error {
 	if q.Force || q.Bytes >= cmp.Or(v.Spec.Target, v.Spec.Memory) {
 		return nil

@@ -23,10 +23,10 @@ import (
 type Rebuild struct {
 	Request client.ImportRequest
 	Header  snapshot.Header
-	Create  bool // the VM; otherwise the snapshot is only stored
+	Create  bool // create the VM; otherwise the snapshot is only stored
 }
 
-// CheckRebuild refuses what the other steps would, before the snapshot is there, and a new VM that could not start.
+// CheckRebuild makes the checks of the later steps early, before the snapshot exists. It also refuses a new VM that could not start.
 func (cr *Creator) CheckRebuild(ctx context.Context, s *registry.Snapshot, r Rebuild) error {
 	_, plan, err := cr.planRebuild(ctx, r, &client.Imported{VM: r.Request.Name})
 	if err != nil || plan == nil || !plan.start {
@@ -79,7 +79,7 @@ func (cr *Creator) PlanRebuilt(ctx context.Context, r Rebuild) (v client.VM, f d
 	return plan.vm, plan.filling(r.Header.Snapshot), done.Warnings, nil
 }
 
-// FreeSnapshotName returns the first name from one on that no host has, not even as a snapshot that it is yet to delete.
+// FreeSnapshotName returns name, or the next later name that is free. The name of a snapshot that is still being deleted is not free.
 func (cr *Creator) FreeSnapshotName(ctx context.Context, vm, name string) (string, error) {
 	marks, err := cr.catalog.ReadMarks(ctx, vm)
 	if err != nil {

@@ -30,7 +30,7 @@ func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (cl
 	if err := specs.CheckStored(client.CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
 		return client.VM{}, api.Fail(http.StatusBadRequest, err)
 	}
-	specs.DropDisc(&v.Spec) // the disc stays what it is, and its file may be gone
+	specs.DropDisc(&v.Spec) // The disc is not pinned again, because its file may be gone.
 	ask := bootfiles.BootRequestOf(v.Spec)
 	ask.Keep = true
 	if err := ed.finder.FetchFirmware(ctx, s, &ask); err != nil {
@@ -60,7 +60,7 @@ func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (cl
 		warnings = append(warnings, warning)
 	}
 	if old.Kind == image.KindOCI {
-		v.Spec.Image = was.Image // which names the container that runs
+		v.Spec.Image = was.Image // The old name identifies the container that runs.
 	}
 	v.Revision++
 	v.Told = time.Now().Unix()

@@ -85,7 +85,8 @@ func (ed *Editor) editSecrets(ctx context.Context, vm, request string, edit func
 	return nil
 }
 
-// describeChanges is for the events, which outlast a check. So it leaves out the texts of checks, which may have passwords.
+// describeChanges formats changed settings for an event. It leaves out the texts of checks, which may contain passwords,
+// because events outlast the checks.
 func describeChanges(changes client.Changes) []byte {
 	changes = maps.Clone(changes)
 	for _, name := range []string{"checks", "check_commands"} {

@@ -51,7 +51,7 @@ func NewEditor(p Parts) *Editor {
 	return &Editor{local: p.Local, records: p.Records, cache: p.Cache, finder: p.Finder, sampler: p.Sampler, relay: p.Relay, filler: p.Filler, changer: p.Changer}
 }
 
-// changeSpec changes the record, unless a setting or the size is refused (memory.go).
+// changeSpec applies a change to a VM's Spec, unless a setting or the new size (memory.go) is refused.
 func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *client.VM, q client.VMChange) error {
 	was := v.Spec
 	if q.CPUs != nil {
@@ -93,8 +93,8 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	return ed.checkChangedSize(ctx, s, *v, was, q.Force)
 }
 
-// askGuest ends an earlier request to give back memory, which changeSpec has dropped from the
-// record. The guest has all the memory that it was started with until it starts again.
+// askGuest gives a running guest its memory back, after changeSpec has dropped its memory target from the record. The guest keeps
+// the size that it was started with until its next start.
 func (ed *Editor) askGuest(ctx context.Context, s *registry.Snapshot, v client.VM) {
 	running := s.States[v.Name].Memory
 	if was, _ := s.VM(v.Name); !v.Power || running == 0 || was.Spec.Target == 0 {
@@ -124,7 +124,7 @@ func checkChangedArchive(ctx context.Context, s *registry.Snapshot, now, was cli
 	if _, exists := s.Archives[settings.Name]; !exists && settings.Name != "" {
 		return api.Refuse("--archive %.80s: there is no such archive; add it with tandem archive add, or choose none", settings.Name)
 	}
-	for _, host := range slices.Sorted(maps.Keys(s.Alive)) { // it would drop the setting from the VM's record
+	for _, host := range slices.Sorted(maps.Keys(s.Alive)) { // An older daemon would drop the setting from the VM's record.
 		if !s.Alive[host].CanArchive && settings.Name != "" {
 			return api.Refuse("--archive: %s runs a release without archives: upgrade it first", host)
 		}
