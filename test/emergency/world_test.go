@@ -218,7 +218,7 @@ func (w *world) copies(host string) (live, aside []uint64) {
 func (w *world) hasWholeDisk(host string) bool {
 	live, _ := w.copies(host)
 	mark, _ := w.disks(host).Mark() // nothing damages it
-	return len(live) > 0 && !mark.Copy && !w.disks(host).DoubtedMark().Copy
+	return len(live) > 0 && !mark.Copy && !w.disks(host).DistrustedMark().Copy
 }
 
 // checkWrites is the second half of rule 4. It returns how many copies are set aside, and how many of those for nothing.

@@ -5,7 +5,7 @@ package main
 // ofDaemons are bugs in the interaction of two features of the daemon.
 var ofDaemons = []mutant{
 	{"daemon: unconfirmed disks stay stale when all servers are back", "internal/cluster/node/disks/fork.go",
-		`if s.IsVindicated(`, `if false && s.IsVindicated(`, "./test/truth", "TestFeaturesMeet/last-server", ""},
+		`if s.IsProvenCurrent(`, `if false && s.IsProvenCurrent(`, "./test/truth", "TestFeaturesMeet/last-server", ""},
 	{"daemon: a server that is cut off reports its guest as served", "internal/cluster/availability/sighting.go",
 		`case !current:`, `case false && !current:`, "./test/truth", "TestFeaturesMeet/cut-off", ""},
 	{"daemon: a command check hides a dead network", "internal/cluster/node/report/track.go",

@@ -101,7 +101,7 @@ var ofPCs = append([]mutant{
 	{"PC: MMU: a stack pointer walks for any number of steps", "internal/machine/x86/direct/execute.go",
 		"min(p.Left, maxSteps)", "p.Left", "./internal/machine/x86/cpu", "TestDirectWalks", ""},
 	{"PC: MMU: a page stays writable that somebody watches", "internal/machine/tlb/tlb.go",
-		"\t\tc.Mirror.Doubt(vpage)\n", "", "./internal/machine/x86/cpu", "TestDirectLargePage", ""},
+		"\t\tc.Mirror.Suspect(vpage)\n", "", "./internal/machine/x86/cpu", "TestDirectLargePage", ""},
 	{"PC: MMU: a page is mapped for stores before it is dirty", "internal/machine/x86/cpu/engine_pages.go",
 		"pteStores = pteWrite | pteDirty", "pteStores = pteWrite", "./internal/machine/x86/cpu", "TestDirectLockstep", ""},
 	{"PC: MMU: a return goes to a page that has gone", "internal/machine/x86/direct/page.go",

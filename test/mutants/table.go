@@ -43,7 +43,7 @@ var mutants = append([]mutant{
 	{"a backup goes live though the VM was forced off", "internal/core/ft/backup.go",
 		"	case exited || b.powerOff != 0 && done.Executed >= b.powerOff:", "	case exited:", "./internal/core/ft", "TestScenarios|TestRandom", ""},
 	{"a fence that failed is taken for one that held", "internal/core/ft/backup.go",
-		"	case err != nil:\n		b.group.doubts", "	case err != nil && epoch == 0:\n		b.group.doubts", "./internal/core/ft", "TestFenceIsRetried", ""},
+		"	case err != nil:\n		b.group.recheckEpoch", "	case err != nil && epoch == 0:\n		b.group.recheckEpoch", "./internal/core/ft", "TestFenceIsRetried", ""},
 	{"another process takes the place of a backup that was restarted", "internal/core/ft/backup.go",
 		"(h.Session == 0 || resumed && h.Session != b.session)", "h.Session == 0", "./internal/core/ft", "TestOtherPrimary|TestRestartedBackup|TestRefused", ""},
 	{"the sleep of a process counts as silence of its peer", "internal/core/ft/side.go",

@@ -188,7 +188,7 @@ func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 	case len(hosts) > 0:
 	case newest != "" && s.AllReturned(v, isUp):
 		return fmt.Sprintf("%s has the newest copy of its disks, from a time that the cluster's records lack: continue from that copy with 'tandem start %s --from-stale %[1]s'", newest, v.Name)
-	case len(s.Storage[best].VMs[v.Name].Doubted) > 0 && s.AllReturned(v, func(string) bool { return true }):
+	case len(s.Storage[best].VMs[v.Name].Distrusted) > 0 && s.AllReturned(v, func(string) bool { return true }):
 		text, remedy = "a server that was declared dead may have a newer copy of its disks", "bring all servers back"
 	}
 	if best == "" {

@@ -139,9 +139,9 @@ func (s *Snapshot) Servers() map[string]time.Time {
 	return joined
 }
 
-// IsVindicated reports whether the copies with which a host has continued alone are current after all. They are if they have the
+// IsProvenCurrent reports whether the copies with which a host has continued alone are current after all. They are if they have the
 // VM's present claim, and every other server is back and has compared its own copy with the forks without finding it newer.
-func (s *Snapshot) IsVindicated(v client.VM, host string) bool {
-	unconfirmed := DiskFiles{Claims: s.Storage[host].VMs[v.Name].Doubted}
-	return unconfirmed.Current(s.Claims[v.Name], nil) && s.AllReturned(v, func(other string) bool { return other == host || len(s.UncheckedForks(v, other)) == 0 })
+func (s *Snapshot) IsProvenCurrent(v client.VM, host string) bool {
+	distrusted := DiskFiles{Claims: s.Storage[host].VMs[v.Name].Distrusted}
+	return distrusted.Current(s.Claims[v.Name], nil) && s.AllReturned(v, func(other string) bool { return other == host || len(s.UncheckedForks(v, other)) == 0 })
 }

@@ -23,7 +23,7 @@ func TestMayBeNewer(t *testing.T) {
 		{"it is incomplete", []Claim{p1}, DiskFiles{Incomplete: true}, false},
 		{"it went on alone", []Claim{p1}, DiskFiles{Claims: []Claim{p2, p1}}, true},
 		{"both went on", []Claim{q2, p1}, DiskFiles{Claims: []Claim{p2, p1}}, true},
-		{"it is the last server's, and another copy was chosen", []Claim{p1}, DiskFiles{Doubted: []Claim{p2, p1}}, true},
+		{"it is the last server's, and another copy was chosen", []Claim{p1}, DiskFiles{Distrusted: []Claim{p2, p1}}, true},
 		{"an incomplete copy was chosen", nil, DiskFiles{Claims: []Claim{p1}}, true},
 	} {
 		v := client.VM{Name: "db"}

@@ -27,12 +27,12 @@ type DiskFiles struct {
 	Incomplete bool                `json:"incomplete,omitempty"` // they were being overwritten by a resynchronization
 	Written    time.Time           `json:"written,omitzero"`     // the time of the last write; zero while a process uses them
 
-	// Doubted are the Claims that the copies had when this host continued alone. They are unconfirmed, because another host may have newer copies.
-	Doubted []Claim `json:"doubted,omitempty"`
+	// Distrusted are the Claims that the copies had when this host continued alone. They do not count, because another host may have newer copies.
+	Distrusted []Claim `json:"doubted,omitempty"`
 }
 
 // LastClaims returns the claims under which the copies were last used, the newest first.
-func (f DiskFiles) LastClaims() []Claim { return slices.Concat(f.Claims, f.Doubted) }
+func (f DiskFiles) LastClaims() []Claim { return slices.Concat(f.Claims, f.Distrusted) }
 
 // DiskFile is one host's copy of one replicated disk.
 type DiskFile struct {

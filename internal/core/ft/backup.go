@@ -539,7 +539,7 @@ func (b *Backup) ask() {
 	switch {
 	case b.state != Fencing:
 		b.do(Claim{b.owned + 1, b.names()})
-	case b.group.doubts:
+	case b.group.recheckEpoch:
 		b.do(Claim{b.owned, b.names()})
 	default:
 		b.do(Fence{b.owned})
@@ -553,7 +553,7 @@ func (b *Backup) claim(why string) {
 
 // Claimed reports the arbiter's answer to a Claim.
 func (b *Backup) Claimed(now Time, epoch event.Epoch, o Outcome) {
-	again := b.state == Fencing && b.group.doubts && epoch == b.owned
+	again := b.state == Fencing && b.group.recheckEpoch && epoch == b.owned
 	if !again && (b.state != Claiming || epoch != b.owned+1) {
 		return
 	}
@@ -561,7 +561,7 @@ func (b *Backup) Claimed(now Time, epoch event.Epoch, o Outcome) {
 	case o == Lost:
 		b.halt(lostClaim)
 	case again:
-		b.group.doubts = false
+		b.group.recheckEpoch = false
 		b.ask()
 	case o != Won:
 		b.putOff(now)
@@ -581,7 +581,7 @@ func (b *Backup) Fenced(now Time, epoch event.Epoch, err error) {
 	switch {
 	case b.state != Fencing || epoch != b.owned:
 	case err != nil:
-		b.group.doubts = b.grouped() // a backup that has waited in vain may have claimed the next epoch
+		b.group.recheckEpoch = b.grouped() // a backup that has waited in vain may have claimed the next epoch
 		b.putOff(now)
 	default:
 		b.change(Live, "older epochs are fenced")

@@ -22,13 +22,13 @@ import (
 
 // group is what a backup knows about the other copies. It is empty in a pair.
 type group struct {
-	primary string        // from which the log came
-	others  []Member      // the backups that could claim
-	stable  event.Seq     // they all have the log up to here
-	rest    []event.Entry // of a winner: what was not stable
-	won     bool          // the claim is won, and the log is being executed
-	doubts  bool          // a fence failed, so the arbiter is asked whether the epoch is still the newest
-	slack   int           // bytes in the buffer that a new primary does not know of
+	primary      string        // from which the log came
+	others       []Member      // the backups that could claim
+	stable       event.Seq     // they all have the log up to here
+	rest         []event.Entry // of a winner: what was not stable
+	won          bool          // the claim is won, and the log is being executed
+	recheckEpoch bool          // a fence failed, so the arbiter is asked whether the epoch is still the newest
+	slack        int           // bytes in the buffer that a new primary does not know of
 }
 
 // Winner is the arbiter's record, to which a claim has lost.

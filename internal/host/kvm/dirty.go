@@ -26,8 +26,8 @@ type dirtyLog struct {
 	rings     []*ring
 	spilled   []mem.PFN
 	isSpilled []uint64 // a bit for each page
-	// doubtful is set when a reset was disturbed. KVM may then have left spilled pages writable, for good.
-	doubtful bool
+	// needsReprotect is set when a reset was disturbed. KVM may then have left spilled pages writable, for good.
+	needsReprotect bool
 }
 
 // memoryKernel is what a dirtyLog needs of KVM.
@@ -126,8 +126,8 @@ func (l *dirtyLog) harvest(written func(mem.PFN)) (cold bool, err error) {
 	for _, r := range l.rings {
 		cold = r.harvest(func(e *ringEntry) { written(l.page(e)) }) || cold
 	}
-	if l.doubtful {
-		l.doubtful, err = false, l.protectAll()
+	if l.needsReprotect {
+		l.needsReprotect, err = false, l.protectAll()
 	}
 	return cold, err
 }
@@ -184,7 +184,7 @@ func (l *dirtyLog) reset(marked int) error {
 		if err != nil {
 			return err
 		}
-		l.doubtful = l.doubtful || interrupted || n != marked
+		l.needsReprotect = l.needsReprotect || interrupted || n != marked
 		marked -= n
 	}
 	return nil

@@ -23,33 +23,33 @@ import (
 //	disks.tandem.alone     the last claim with which a primary has continued alone on these disks, by the tie-breaker
 //	ID.raw.aside           the former address of a copy that was set aside
 const (
-	doubtedSuffix = ".doubted"
-	aloneSuffix   = ".alone"
-	asideSuffix   = ".aside"
+	distrustedSuffix = ".doubted"
+	aloneSuffix      = ".alone"
+	asideSuffix      = ".aside"
 )
 
-// Doubt marks the disks as possibly stale. It keeps their mark under another name, so that Trust can restore it.
-func (d DiskDir) Doubt() error {
-	if err := os.Rename(d.MarkFile(), d.MarkFile()+doubtedSuffix); !errors.Is(err, fs.ErrNotExist) {
+// Distrust marks the disks as possibly stale. It keeps their mark under another name, so that Trust can restore it.
+func (d DiskDir) Distrust() error {
+	if err := os.Rename(d.MarkFile(), d.MarkFile()+distrustedSuffix); !errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(err, d.sync())
 	}
 	return nil
 }
 
-// Trust undoes Doubt, unless the disks have been marked since.
+// Trust undoes Distrust, unless the disks have been marked since.
 func (d DiskDir) Trust() error {
-	if len(d.DoubtedMark().Current) == 0 {
+	if len(d.DistrustedMark().Current) == 0 {
 		return nil
 	}
-	return errors.Join(os.Rename(d.MarkFile()+doubtedSuffix, d.MarkFile()), d.sync())
+	return errors.Join(os.Rename(d.MarkFile()+distrustedSuffix, d.MarkFile()), d.sync())
 }
 
-// DoubtedMark returns the mark that Doubt has put away. It is empty if the disks have been marked since.
-func (d DiskDir) DoubtedMark() world.DiskMark {
+// DistrustedMark returns the mark that Distrust has put away. It is empty if the disks have been marked since.
+func (d DiskDir) DistrustedMark() world.DiskMark {
 	if _, err := os.Lstat(d.MarkFile()); err == nil {
 		return world.DiskMark{}
 	}
-	m, _ := loadMark(d.MarkFile() + doubtedSuffix) // a damaged mark has no claims
+	m, _ := loadMark(d.MarkFile() + distrustedSuffix) // a damaged mark has no claims
 	return m
 }
 

@@ -54,8 +54,8 @@ type Pairs[C Code] interface {
 
 // A Mirror has translations of a Context once more, and keeps them when others take their places there. It hears which may no longer hold.
 type Mirror interface {
-	Doubt(vpage uint64)
-	DoubtAll()
+	Suspect(vpage uint64)
+	SuspectAll()
 	// HasStore reports whether it lets the stores to a virtual page go to an offset in RAM.
 	HasStore(vpage, off uint64) bool
 }
@@ -275,21 +275,21 @@ func (c *Context[C]) clearLow() {
 }
 
 func (c *Context[C]) clearHalf(f *filled) {
-	c.doubtAll()
+	c.suspectAll()
 	for _, vpage := range f.pages[:f.n] {
 		c.drop(vpage)
 	}
 	f.n = 0
 }
 
-func (c *Context[C]) doubtAll() {
+func (c *Context[C]) suspectAll() {
 	if c.Mirror != nil {
-		c.Mirror.DoubtAll()
+		c.Mirror.SuspectAll()
 	}
 }
 
 func (c *Context[C]) clearWrites() {
-	c.doubtAll()
+	c.suspectAll()
 	c.pairs.ForgetPairs()
 	empty(c.Write[:], &c.writes, &c.WriteSecond)
 	for i := range c.Tables {
@@ -315,7 +315,7 @@ func (c *Context[C]) hasStore(e Entry) bool {
 
 func (c *Context[C]) dropStore(vpage uint64) {
 	if c.Mirror != nil {
-		c.Mirror.Doubt(vpage)
+		c.Mirror.Suspect(vpage)
 	}
 	forget(&c.Write[WriteIndex(vpage)], &c.WriteSecond, vpage)
 	if e := &c.Tables[TableIndex(vpage)]; e.Tag == vpage {

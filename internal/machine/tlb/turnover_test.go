@@ -42,8 +42,8 @@ func TestPagePassesOn(t *testing.T) {
 // testMirror is a Mirror and a KernelMirror that counts how often it has lost everything.
 type testMirror struct{ cleared int }
 
-func (*testMirror) Doubt(uint64)              {}
-func (m *testMirror) DoubtAll()               { m.cleared++ }
+func (*testMirror) Suspect(uint64)            {}
+func (m *testMirror) SuspectAll()             { m.cleared++ }
 func (*testMirror) HasStore(_, _ uint64) bool { return true }
 func (*testMirror) Drop(uint64)               {}
 func (*testMirror) DropStores(mem.PFN)        {}

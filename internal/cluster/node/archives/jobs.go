@@ -158,7 +158,7 @@ func (w *reading) claim(ctx context.Context, r *tasks.Run, n registry.Need) erro
 		return api.Refuse("%s is a witness, which runs no guests: ask a server", n.Host)
 	}
 	n.Snapshots, n.Memory = n.Snapshots+logSpace, w.moment.Base.Images[archive.MemoryImage].Size
-	return r.Claim(ctx, n)
+	return r.Reserve(ctx, n)
 }
 
 // replay waits for its turn, and then calls use with a rewind.Job in the task's directory.

@@ -229,7 +229,7 @@ func (p *patching) extend(ctx context.Context, r *tasks.Run, j *rewind.Job, more
 		if len(specs.ReplicatedDisks(p.w.Definition.Spec)) > 0 {
 			need.Disks += added
 		}
-		if err := r.Claim(ctx, need); err != nil {
+		if err := r.Reserve(ctx, need); err != nil {
 			return 0, err
 		}
 	}

@@ -31,7 +31,7 @@ func (sg *Storage) FetchDisks(ctx context.Context, name string, set diskSet) (st
 	need := registry.Need{Host: sg.records.Self(), Disks: s.Storage[set.From].VMs[name].Used(disks)}
 	return struct{}{}, sg.tasks.Do(ctx, tasks.Request{Kind: client.TaskDiskCopy, VM: name, Made: v.Made, Work: &diskCopying{sg, name, set},
 		Text:   fmt.Sprintf("copy %s of %s from %s to %s", cmp.Or(set.Detached, "the disks"), name, set.From, need.Host),
-		Accept: func(ctx context.Context, r *tasks.Run) error { return r.Claim(ctx, need) }})
+		Accept: func(ctx context.Context, r *tasks.Run) error { return r.Reserve(ctx, need) }})
 }
 
 // diskCopying is the work of the task that FetchDisks starts.

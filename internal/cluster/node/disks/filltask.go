@@ -107,7 +107,7 @@ func (w *Fill) claim(ctx context.Context, r *tasks.Run, s *registry.Snapshot, si
 	}
 	w.View.Size = size
 	r.EndWith(v)
-	if err := r.Claim(ctx, need); err != nil {
+	if err := r.Reserve(ctx, need); err != nil {
 		return err
 	}
 	return w.publish(ctx)

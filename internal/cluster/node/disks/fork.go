@@ -82,7 +82,7 @@ func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.S
 		if sg.restoreFork(ctx, c, s, v) {
 			continue
 		}
-		if s.IsVindicated(v, self) && !sg.table.HasReplica(v.Name) && s.Filling(v) == nil {
+		if s.IsProvenCurrent(v, self) && !sg.table.HasReplica(v.Name) && s.Filling(v) == nil {
 			sg.trust(ctx, c, v.Name)
 			continue
 		}
@@ -132,7 +132,7 @@ func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.S
 	}
 }
 
-// trust makes this host's copies current again. Their mark was suspended because another server might have had newer disks.
+// trust makes this host's copies current again. Their mark was distrusted because another server might have had newer disks.
 func (sg *Storage) trust(ctx context.Context, c *etcd.Client, vm string) {
 	if err := sg.local.OnDrive(sg.local.DiskDir(vm).Trust); err != nil {
 		sg.records.Complain(ctx, c, vm, "the copy on "+sg.records.Self()+" is the newest, and can't be marked as current: "+err.Error())

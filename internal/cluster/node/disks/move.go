@@ -120,7 +120,7 @@ func (w *diskMoving) claimInStore(ctx context.Context, r *tasks.Run, s *registry
 	if err != nil {
 		return err
 	}
-	return r.Claim(ctx, registry.Need{Stores: map[string]uint64{w.To: growth(ctx, w.To, w.drives.filler.dataOn(ctx, s, v, w.Slot))}})
+	return r.Reserve(ctx, registry.Need{Stores: map[string]uint64{w.To: growth(ctx, w.To, w.drives.filler.dataOn(ctx, s, v, w.Slot))}})
 }
 
 // makeTarget creates, on the primary's host, the replicated disk that a shared disk is converted to.
@@ -132,7 +132,7 @@ func (w *diskMoving) makeTarget(ctx context.Context, r *tasks.Run, s *registry.S
 	if err := stores.Measure(ctx, &v.Spec); err != nil {
 		return api.Refuse("%w", err)
 	}
-	if err := r.Claim(ctx, registry.Need{Host: host, Disks: max(w.drives.filler.dataOn(ctx, s, v, w.Slot), 1)}); err != nil {
+	if err := r.Reserve(ctx, registry.Need{Host: host, Disks: max(w.drives.filler.dataOn(ctx, s, v, w.Slot), 1)}); err != nil {
 		return err
 	}
 	return w.drives.filler.DiskJobAt(ctx, s, host, v.Name, DiskJob{Create: w.To, Bytes: v.Spec.Sizes[w.Slot]})

@@ -62,7 +62,7 @@ func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 	}
 	need := fl.snapshotNeed(ctx, s, v)
 	if v.Deleted || observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary) {
-		if err = r.Claim(ctx, need); err == nil {
+		if err = r.Reserve(ctx, need); err == nil {
 			_, _, err = fl.relay.Send(ctx, w.VM, control.TakeSnapshot{Number: w.Number})
 		}
 		return err
@@ -79,7 +79,7 @@ func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 	w.OffOn, w.Epoch = need.Host, s.Claims[v.Name].Epoch
 	name := snapshot.Name(w.Number)
 	r.SetResult(client.SnapshotInfo{Snapshot: client.Snapshot{Name: name, Taken: snapshot.Time(name)}, Host: w.OffOn, State: client.SnapshotTaking})
-	return r.Claim(ctx, need)
+	return r.Reserve(ctx, need)
 }
 
 // memoryCompression is the factor by which a guest's memory is expected to shrink in a snapshot. A task is refused if even that does not fit.

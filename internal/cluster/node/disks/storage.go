@@ -175,8 +175,8 @@ func (sg *Storage) diskFiles(vm string) registry.DiskFiles {
 		}
 	}
 	if mark, err := dir.Mark(); err == nil {
-		suspended := dir.DoubtedMark()
-		files.Incomplete, files.Claims, files.Doubted = mark.Copy || suspended.Copy, claimsOf(mark), claimsOf(suspended)
+		distrusted := dir.DistrustedMark()
+		files.Incomplete, files.Claims, files.Distrusted = mark.Copy || distrusted.Copy, claimsOf(mark), claimsOf(distrusted)
 	}
 	return files
 }
@@ -193,7 +193,7 @@ func claimsOf(mark world.DiskMark) (list []registry.Claim) {
 func nearlySame(a, b registry.Storage) bool {
 	near := func(x, y uint64) bool { return max(x, y)-min(x, y) <= x/100 }
 	return a.Size == b.Size && near(a.Free, b.Free) && maps.EqualFunc(a.VMs, b.VMs, func(x, y registry.DiskFiles) bool {
-		return slices.Equal(x.Doubted, y.Doubted) && maps.EqualFunc(x.Disks, y.Disks, func(d, e registry.DiskFile) bool {
+		return slices.Equal(x.Distrusted, y.Distrusted) && maps.EqualFunc(x.Disks, y.Disks, func(d, e registry.DiskFile) bool {
 			used := d.Used
 			d.Used = e.Used
 			return d == e && near(used, e.Used)

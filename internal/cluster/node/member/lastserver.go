@@ -342,7 +342,7 @@ func (mb *Member) distrustIdleDisks(why forkCause) error {
 		isOurs := why == onDemand && mb.records.Last().Claims[e.Name()].Node == mb.records.Self()
 		isIdle := e.IsDir() && etcd.ValidName(e.Name()) && !mb.table.HasReplica(e.Name())
 		if isIdle && !isOurs {
-			err = errors.Join(err, mb.local.DiskDir(e.Name()).Doubt())
+			err = errors.Join(err, mb.local.DiskDir(e.Name()).Distrust())
 		}
 	}
 	return err
@@ -352,7 +352,7 @@ func (mb *Member) distrustIdleDisks(why forkCause) error {
 func (mb *Member) distrustedCopies(s *registry.Snapshot) (list []client.StaleCopy) {
 	for _, v := range s.VMs {
 		dir, c := mb.local.DiskDir(v.Name), client.StaleCopy{VM: v.Name, Host: mb.records.Self()}
-		if len(dir.DoubtedMark().Current) == 0 || len(specs.ReplicatedDisks(v.Spec)) == 0 {
+		if len(dir.DistrustedMark().Current) == 0 || len(specs.ReplicatedDisks(v.Spec)) == 0 {
 			continue
 		}
 		files, _ := dir.List()

@@ -41,7 +41,7 @@ func (mv *Mover) Move(ctx context.Context, name string, q client.MoveRequest) (v
 			err = mv.planner.checkMove(s, v, q)
 		}
 		if need := spaceForMove(s, v, q.To); err == nil && need > 0 {
-			err = r.Claim(ctx, registry.Need{Host: q.To, Disks: need})
+			err = r.Reserve(ctx, registry.Need{Host: q.To, Disks: need})
 		}
 		if err != nil {
 			return err

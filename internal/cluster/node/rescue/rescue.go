@@ -196,5 +196,5 @@ func (r *Rescuer) start(ctx context.Context, o client.Forecast, off []string) cl
 // stale.
 func (r *Rescuer) isUnreported(s *registry.Snapshot, v client.VM) bool {
 	self := r.Records.Self()
-	return slices.Contains(observe.CurrentHosts(s, v), self) && len(r.Storage.Files(v.Name).Doubted) > 0
+	return slices.Contains(observe.CurrentHosts(s, v), self) && len(r.Storage.Files(v.Name).Distrusted) > 0
 }

@@ -89,7 +89,7 @@ func (tf *Transfer) fetchWithReserve(ctx context.Context, id snapshotID, reserve
 	err = tf.tasks.Do(ctx, tasks.Request{Kind: client.TaskSnapshotCopy, VM: id.vm, Text: fmt.Sprintf("copy the snapshot %s of %s to %s", id.name, id.vm, self),
 		Work: &copying{tf, id.vm, id.name, reserve},
 		Accept: func(ctx context.Context, r *tasks.Run) error {
-			return r.Claim(ctx, registry.Need{Host: self, Snapshots: uint64(at.Bytes)})
+			return r.Reserve(ctx, registry.Need{Host: self, Snapshots: uint64(at.Bytes)})
 		}})
 	if err != nil {
 		_, deleted := tf.catalog.FindSnapshot(ctx, id.vm, id.name)

@@ -31,9 +31,9 @@ type Room struct {
 	claiming sync.Mutex // held from checking a reservation until it is recorded
 }
 
-// Claim reserves space and memory for the task, instead of its earlier reservation. It fails if n.Host lacks them. The task's next
+// Reserve reserves space and memory for the task, instead of its earlier reservation. It fails if n.Host lacks them. The task's next
 // phase runs on that host, unless the host runs an older release, which knows neither reservations nor tasks.
-func (r *Run) Claim(ctx context.Context, n registry.Need) error {
+func (r *Run) Reserve(ctx context.Context, n registry.Need) error {
 	rm := r.runner.Room
 	rm.claiming.Lock()
 	defer rm.claiming.Unlock()

@@ -65,7 +65,7 @@ func newBed(t *testing.T) *bed {
 func (b *bed) begin(fails string, locks registry.Locks, need registry.Need) error {
 	need.Host = "a"
 	_, err := b.Runner.Begin(b.Admin, tasks.Request{Kind: kind, VM: "db", Locks: locks, Work: &script{&b.log, fails},
-		Accept: func(ctx context.Context, r *tasks.Run) error { return r.Claim(ctx, need) }})
+		Accept: func(ctx context.Context, r *tasks.Run) error { return r.Reserve(ctx, need) }})
 	return err
 }
 

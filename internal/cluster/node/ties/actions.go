@@ -152,7 +152,7 @@ func (ct *Controller) fork(ctx context.Context, c *etcd.Client, s *registry.Snap
 		return etcd.ErrChanged // a third server has current disks, so it was the backup's server and makes the decision
 	}
 	if !ct.Table.HasReplica(vm) {
-		if err := errors.Join(local.CheckDriveMounted(ct.Local.State), ct.Local.OnDrive(ct.Local.DiskDir(vm).Doubt)); err != nil {
+		if err := errors.Join(local.CheckDriveMounted(ct.Local.State), ct.Local.OnDrive(ct.Local.DiskDir(vm).Distrust)); err != nil {
 			return err
 		}
 		if slices.Contains(observe.CurrentHosts(s, v), ct.Records.Self()) {

@@ -50,8 +50,8 @@ func (m Mapping) offset() uint64 { return uint64(m/onePage) << pageShift }
 // continuedBy reports whether one host mapping covers two consecutive pages, or both are unmapped.
 func (m Mapping) continuedBy(next Mapping) bool { return m|next == 0 || m+onePage == next }
 
-// Doubt marks a page as suspect, because the guest's translation of it may have changed. DoubtAll marks all pages.
-func (s *Space) Doubt(va uint64) {
+// Suspect marks a page as suspect, because the guest's translation of it may have changed. SuspectAll marks all pages.
+func (s *Space) Suspect(va uint64) {
 	if s.allSuspect {
 		return
 	}
@@ -63,7 +63,7 @@ func (s *Space) Doubt(va uint64) {
 	}
 }
 
-func (s *Space) DoubtAll() { s.allSuspect = true }
+func (s *Space) SuspectAll() { s.allSuspect = true }
 
 // HasStore reports whether a page is mapped for stores to an offset in RAM.
 func (s *Space) HasStore(va, off uint64) bool {

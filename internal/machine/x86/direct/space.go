@@ -32,7 +32,7 @@ type Program interface {
 	// there. It may set accessed bits, because the vCPU is about to fetch from that address.
 	Code(va uint64) (*Page, []byte)
 	// SelectTable prepares Translate to answer for the 2 MiB that contain an address. Neither method changes guest
-	// state. From then on the Space's Doubt is called whenever an answer may have changed.
+	// state. From then on the Space's Suspect is called whenever an answer may have changed.
 	SelectTable(va uint64)
 	Translate(va uint64) Mapping
 	// Closed is called when the Space is closed.

@@ -20,9 +20,9 @@ func TestVindicated(t *testing.T) {
 		"the VM has gone on": func(s *Snapshot) { s.Claims["db"] = Claim{Epoch: 4, Owner: "Q"} },
 	} {
 		s := &Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}}, Claims: map[string]Claim{"db": claim},
-			Storage: map[string]Storage{"a": {VMs: map[string]DiskFiles{"db": {Doubted: []Claim{claim}}}}, "b": {Checked: map[string]string{"db": "F"}}}}
+			Storage: map[string]Storage{"a": {VMs: map[string]DiskFiles{"db": {Distrusted: []Claim{claim}}}}, "b": {Checked: map[string]string{"db": "F"}}}}
 		s.Forks = map[string]Forks{"db": {List: []Fork{{ID: "F", Servers: s.Servers()}}}}
-		if change(s); s.IsVindicated(v, "a") != (what == "") {
+		if change(s); s.IsProvenCurrent(v, "a") != (what == "") {
 			t.Errorf("the answer is wrong for %q", what)
 		}
 	}
