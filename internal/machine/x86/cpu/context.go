@@ -19,6 +19,7 @@ type context struct {
 
 	space   *direct.Space // or nil
 	account account
+	run     programRun
 }
 
 // newContext adds a context to the vCPU.

@@ -32,9 +32,10 @@ type engine struct {
 	checked checkedPages
 	watches bool // the guest has used a page with a data breakpoint
 
-	kernel  kernelMMU
-	pins    pinnedKernel
-	settled settledKernel
+	kernel   kernelMMU
+	programs programHistory
+	pins     pinnedKernel
+	settled  settledKernel
 
 	release  func(unused []byte) // or nil: see OnFlush
 	observer core.Observer

@@ -115,19 +115,39 @@ const ageShare = 4
 // hasEarnedMappings reports whether the current program has cost as many steps as its mappings would. Each takes a fault,
 // and about as much again later, when it is changed and removed.
 func (e *engine) hasEarnedMappings(c *CPU) bool {
-	a, prices := &c.ctx.account, e.direct.Prices()
+	a := &c.ctx.account
 	steps := a.steps
 	if steps/coldWait >= c.directAfter() {
 		steps += a.translated * traceCost
 	}
 	steps = max(steps, int64(c.Step()-a.began)/ageShare)
-	return steps >= a.mappings*2*(prices.Fault+prices.Map) || steps/longestWait >= c.directAfter()
+	return steps >= 2*e.mappingCost(a) || steps/longestWait >= c.directAfter()
+}
+
+// mappingCost estimates what the host would have spent on a program's mappings so far.
+func (e *engine) mappingCost(a *account) int64 {
+	prices := e.direct.Prices()
+	return a.mappings * (prices.Fault + prices.Map)
+}
+
+// isDue reports whether the current program should be promoted, by the earlier runs of its executable if there were any.
+func (e *engine) isDue(c *CPU) bool {
+	run := &c.ctx.run
+	if past, known := e.programs.find(run.executable); known && !run.promoted {
+		if past.balance > 0 {
+			return true
+		}
+		if run.steps < min(2*past.steps, longestWait*c.directAfter()) {
+			return false
+		}
+	}
+	return e.hasEarnedMappings(c)
 }
 
 // usesDirect reports whether the current program runs as direct code, and promotes it if it is due.
 func (e *engine) usesDirect(c *CPU) bool {
 	x := c.ctx
-	if x.account.direct || x.account.steps < c.directAfter() || !e.directAllowed(c) || !e.hasEarnedMappings(c) {
+	if x.account.direct || x.account.steps < c.directAfter() || !e.directAllowed(c) || !e.isDue(c) {
 		return x.account.direct
 	}
 	if x.space == nil {
@@ -137,7 +157,7 @@ func (e *engine) usesDirect(c *CPU) bool {
 		}
 		x.Mirror = x.space
 	}
-	x.account.direct, x.account.steps = true, x.account.credit()
+	x.account.direct, x.account.steps, x.run.promoted = true, x.account.credit(), true
 	x.SetVariant(int(untranslated)) // empties the jump cache, so that a kernel's trace exits when it returns to this program
 	return true
 }
@@ -179,7 +199,9 @@ func (e *engine) enterDirect(c *CPU) (cold bool) {
 	e.preloadX87(c)
 	interpret := space.Execute(p)
 	if x.account.direct {
-		x.account.addGain(int64(c.left-p.Left-p.KernelSteps) - space.Cost)
+		steps := int64(c.left - p.Left - p.KernelSteps)
+		x.run.addDirect(steps, space.Cost)
+		x.account.addGain(steps - space.Cost)
 	}
 	c.left, p.KernelSteps, space.Cost = p.Left, 0, 0
 	e.applyTraceEffects(c)
@@ -209,11 +231,15 @@ func (e *engine) syscallThunk(c *CPU) uint64 {
 
 // Ended implements tlb.Pairs.
 func (x *context) Ended() {
+	e := &x.sys.engine
 	if x.account.steps != 0 {
-		x.sys.engine.flush.ended++
+		e.flush.ended++
+	}
+	if e.direct != nil {
+		e.programs.note(x.run, e.mappingCost(&x.account))
 	}
 	if x.space != nil {
 		x.space.Close()
 	}
-	x.account = account{}
+	x.account, x.run = account{}, programRun{}
 }

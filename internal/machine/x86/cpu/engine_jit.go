@@ -153,6 +153,7 @@ running:
 		cache.Stats.Steps += before - c.left
 		cache.Stats.Leave(exit.Reason)
 		c.ctx.account.addSteps(before - c.left)
+		c.ctx.run.steps += int64(before - c.left)
 		switch {
 		case exit.Signal:
 			resume = cache.ResumeFault(f)

@@ -268,6 +268,7 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 	}
 	if c.cpl == 3 {
 		c.ctx.account.addPage(c.Step(), vpage, off)
+		c.ctx.run.addPage(vpage, off)
 		c.sys.engine.settled.ranPrograms = true
 	}
 	if (vpage == 0 || vpage == lastPage) && c.mode == isa.Bits32 {
