@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -518,27 +519,31 @@ func (mb *Member) forgetPendingFork() error {
 
 // finishPendingFork records a fork that an earlier daemon has begun, once the member has started. If the member has not
 // become the only voter, the order is dropped, because the other machines may have come back since it was given.
-func (mb *Member) finishPendingFork(ctx context.Context, set *local.Settings, server etcd.Embedded) {
+//
+// After an error the note stays, and the daemon must not go on, because it would overwrite the disks of a server that returns.
+func (mb *Member) finishPendingFork(ctx context.Context, set *local.Settings, server etcd.Embedded) error {
 	text, err := os.ReadFile(mb.pendingForkPath())
-	if err != nil {
-		return
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if voters := records.Voters(server.Members()); len(voters) != 1 || voters[0].ID != server.ID() {
+		return mb.forgetPendingFork()
 	}
 	var pending pendingFork
-	voters := records.Voters(server.Members())
-	isOnlyVoter := len(voters) == 1 && voters[0].ID == server.ID()
-	if err = json.Unmarshal(text, &pending); err == nil && isOnlyVoter {
+	if err == nil {
+		err = json.Unmarshal(text, &pending)
+	}
+	if err == nil {
 		mb.local.Log.Warn("continuing as etcd's only voter", "off", pending.Off)
 		mb.rollCalls.forkMu.Lock()
 		defer mb.rollCalls.forkMu.Unlock()
 		err = mb.recordAlone(ctx, set, &aloneOrder{off: pending.Off, cause: pending.Cause}, pending.forkPlan)
 	}
-	if ctx.Err() != nil {
-		return // the next daemon tries again
+	if err != nil {
+		return fmt.Errorf("record that this host has continued alone: %w; remove the cause, or else delete %s and copy the other servers' disks before they rejoin",
+			err, mb.pendingForkPath())
 	}
-	// The daemon starts even after an error. The cause may be a full etcd, which only a running daemon repairs.
-	if err = errors.Join(err, mb.forgetPendingFork()); err != nil {
-		mb.local.Log.Error("could not record that this host has continued alone: copy the other servers' disks before they rejoin", "err", err)
-	}
+	return nil
 }
 
 // recordAlone begins a new history, and records that the servers which are off are dead. It first forgets the addresses of the
@@ -567,13 +572,13 @@ func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, order *a
 	if err := local.RetryWhile(ctx, records.Silent, func() error { return mb.beginHistory(ctx, c, plan) }); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(mb.path(fillingFile)), atomicfile.SyncDir(mb.local.State), mb.forgetPendingFork()); err != nil {
+	if err := errors.Join(os.RemoveAll(mb.path(fillingFile)), atomicfile.SyncDir(mb.local.State)); err != nil {
 		return err
 	}
 	if order.cause == onDemand {
-		return errors.Join(mb.recordOwnCA(ctx, c), mb.endPartnersReport(ctx, c))
+		return errors.Join(mb.recordOwnCA(ctx, c), mb.endPartnersReport(ctx, c), mb.forgetPendingFork())
 	}
-	return errors.Join(mb.recordOwnCA(ctx, c), recordDead(ctx, c, order.off))
+	return errors.Join(mb.recordOwnCA(ctx, c), recordDead(ctx, c, order.off), mb.forgetPendingFork())
 }
 
 // endPartnersReport shows the other server as down at once. That is needed because the restart of etcd has renewed all leases,

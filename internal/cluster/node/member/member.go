@@ -81,7 +81,10 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 			server, err = mb.local.System.Etcd().Serve(ctx, cfg)
 		}
 		if err == nil {
-			mb.finishPendingFork(ctx, set, server)
+			if err := mb.finishPendingFork(ctx, set, server); err != nil {
+				server.Close()
+				return nil, readded, err
+			}
 		}
 		pause := local.Tick
 		switch {
