@@ -77,8 +77,8 @@ func deleteCommand() *cobra.Command {
 			}
 			tellFateOfDisks(c.ErrOrStderr(), v, withDisks)
 			// The deletion is stored, so it is no failure if it takes longer.
-			if _, err := daemon.Wait(ctx, list[0], client.UntilGone, deletionTime); client.NotYet.Is(err) {
-				fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %v\n", err)
+			if _, err := daemon.Wait(ctx, list[0], client.UntilGone, deletionTime); err != nil {
+				fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: the deletion is stored, but the name may not be free yet: %v\n", err)
 			}
 			return nil
 		})

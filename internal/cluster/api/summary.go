@@ -21,9 +21,15 @@ var tokenSecret = regexp.MustCompile(`(` + regexp.QuoteMeta(tokenPrefix) + `\w*)
 // summarize describes a request in one bounded line without secrets, and names the VM that it concerns.
 func summarize(r *http.Request, body []byte) (text, vm string) {
 	var arguments map[string]any
+	query := r.URL.Query()
+	switch r.Method { // An argument that the route ignores must not look as if it had counted.
+	case http.MethodGet, http.MethodDelete:
+		body = nil
+	case http.MethodPatch:
+		query = nil
+	}
 	_ = json.Unmarshal(body, &arguments) // the route refuses a body that is not JSON
 	text = fmt.Sprintf("%.10s %.160s", r.Method, r.URL.EscapedPath())
-	query := r.URL.Query()
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		text = withArgument(text, name, query.Get(name))
 	}

@@ -15,6 +15,9 @@ type Command struct {
 	Name     string
 }
 
+// anyArgument does not match a request that was denied before its arguments were read.
+const anyArgument = "*"
+
 // Commands has a row for each route that the trail records. The first row that matches counts.
 var Commands = []Command{
 	{"POST /v1/archives", "", "archive add"},
@@ -61,7 +64,7 @@ var Commands = []Command{
 	{"PATCH /v1/vms/*", "power=false", "stop"},
 	{"PATCH /v1/vms/*", "ft=true", "ft enable"},
 	{"PATCH /v1/vms/*", "ft=false", "ft disable"},
-	{"PATCH /v1/vms/*", "", "set"},
+	{"PATCH /v1/vms/*", anyArgument, "set"},
 	{"DELETE /v1/vms/*", "", "delete"},
 	{"POST /v1/vms/*/accept", "", "ft accept"},
 	{"PUT /v1/vms/*/address-agent", "", "address set"},
@@ -122,7 +125,7 @@ func CommandOf(request string) string {
 	route, arguments := words[0]+" "+words[1], words[2:]
 	for _, c := range Commands {
 		names, matches := c.match(route)
-		if !matches || c.Argument != "" && !slices.Contains(arguments, c.Argument) {
+		if !matches || !c.fits(arguments) {
 			continue
 		}
 		name, flag, hasFlag := strings.Cut(c.Name, " --")
@@ -152,6 +155,13 @@ func (c Command) match(route string) (names []string, matches bool) {
 		}
 	}
 	return names, true
+}
+
+func (c Command) fits(arguments []string) bool {
+	if c.Argument == anyArgument {
+		return len(arguments) > 0
+	}
+	return c.Argument == "" || slices.Contains(arguments, c.Argument)
 }
 
 // word matches up to the next space outside quotes, so that a quoted value can't pass for another argument.
