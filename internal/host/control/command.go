@@ -100,6 +100,6 @@ func (c *Client) ask(by *http.Client, name Command, query url.Values, body io.Re
 	}
 	b, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	f := client.ProblemBody{Error: resp.Status}
-	json.NewDecoder(bytes.NewReader(b)).Decode(&f)
+	_ = json.NewDecoder(bytes.NewReader(b)).Decode(&f) // without JSON, the status is the error
 	return fmt.Errorf("%s: %w: %w", name, ErrRefused, refusal{f})
 }

@@ -18,7 +18,7 @@ func Hijack(w http.ResponseWriter) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn.SetDeadline(time.Time{})
+	_ = conn.SetDeadline(time.Time{})
 	if _, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", client.ConsoleProtocol); err != nil {
 		conn.Close()
 		return nil, err
@@ -31,7 +31,7 @@ func Splice(a, b io.ReadWriteCloser) {
 	ended := make(chan struct{}, 2)
 	for _, d := range [][2]io.ReadWriteCloser{{a, b}, {b, a}} {
 		go func() {
-			io.Copy(d[0], d[1])
+			_, _ = io.Copy(d[0], d[1])
 			ended <- struct{}{}
 		}()
 	}

@@ -124,7 +124,7 @@ func (s *Server) getStatus(w http.ResponseWriter, _ *http.Request) {
 		st.Agent, st.GuestFrozen = a.Info(), a.Frozen()
 	}
 	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(w).Encode(st)
+	_ = json.NewEncoder(w).Encode(st)
 }
 
 // Serve does what was asked for; the replica's loop calls it between turns. A nil
