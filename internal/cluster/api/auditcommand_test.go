@@ -24,3 +24,15 @@ func TestAuditedCommandIsTrue(t *testing.T) {
 		}
 	}
 }
+
+// The trail has the values of switches, also in a query and among a VM's settings.
+func TestAuditShowsSwitches(t *testing.T) {
+	for _, c := range []struct{ method, target, body, want string }{
+		{"DELETE", "/v1/vms/db?disks=delete", "", "DELETE /v1/vms/db disks=delete"},
+		{"PATCH", "/v1/vms/db", `{"settings":{"deletion_protection":false}}`, "PATCH /v1/vms/db settings=deletion_protection:false"},
+	} {
+		if got, _ := summarize(httptest.NewRequest(c.method, c.target, nil), []byte(c.body)); got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}

@@ -31,7 +31,7 @@ func summarize(r *http.Request, body []byte) (text, vm string) {
 	_ = json.Unmarshal(body, &arguments) // the route refuses a body that is not JSON
 	text = fmt.Sprintf("%.10s %.160s", r.Method, r.URL.EscapedPath())
 	for _, name := range slices.Sorted(maps.Keys(query)) {
-		text = withArgument(text, name, query.Get(name))
+		text = withArgument(text, name, queryValue(query.Get(name)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(arguments)) {
 		text = withArgument(text, name, arguments[name])
@@ -48,6 +48,27 @@ func summarize(r *http.Request, body []byte) (text, vm string) {
 	return tokenSecret.ReplaceAllString(text, "$1"), tokenSecret.ReplaceAllString(vm, "$1")
 }
 
+// querySwitch is a value with which a query turns something on or off. It is shown like a bool.
+type querySwitch string
+
+func queryValue(value string) any {
+	if slices.Contains([]string{"yes", "no", "keep", "delete"}, value) {
+		return querySwitch(value)
+	}
+	return value
+}
+
+// settingNames lists the settings of a request, with the values of those that are switches.
+func settingNames(settings map[string]any) string {
+	names := slices.Sorted(maps.Keys(settings))
+	for i, name := range names {
+		if on, isSwitch := settings[name].(bool); isSwitch {
+			names[i] = fmt.Sprint(name, ":", on)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
 var plainWord = regexp.MustCompile(`^[\w./:+@-]{1,64}$`)
 
 // withArgument adds an argument to a summary that has room for it.
@@ -60,12 +81,12 @@ func withArgument(text, name string, value any) string {
 	name = strings.ToLower(name)
 	shown, isShown := fmt.Sprint(value), slices.Contains(shownArguments, name)
 	switch v := value.(type) {
-	case bool:
+	case bool, querySwitch:
 		isShown = true
 	case float64:
 		shown = fmt.Sprintf("%.0f", v)
 	case map[string]any:
-		shown, isShown = strings.Join(slices.Sorted(maps.Keys(v)), " "), name == "settings"
+		shown, isShown = settingNames(v), name == "settings"
 	}
 	switch {
 	case !isShown:

@@ -3,6 +3,7 @@
 package audit
 
 import (
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -166,3 +167,18 @@ func (c Command) fits(arguments []string) bool {
 
 // word matches up to the next space outside quotes, so that a quoted value can't pass for another argument.
 var word = regexp.MustCompile(`(?:[^ "]|"(?:[^"\\]|\\.?)*(?:"|$))+`)
+
+// createdVM returns the new VM that a clone, an import or a rewind names, or "".
+func createdVM(request string) string {
+	words := word.FindAllString(request, -1)
+	if len(words) < 2 {
+		return ""
+	}
+	key := map[string]string{"clone": "name=", "import": "name=", "rewind": "as="}[path.Base(words[1])]
+	for _, argument := range words[2:] {
+		if vm, names := strings.CutPrefix(argument, key); names && key != "" {
+			return vm
+		}
+	}
+	return ""
+}

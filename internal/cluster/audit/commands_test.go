@@ -2,7 +2,11 @@
 
 package audit
 
-import "testing"
+import (
+	"testing"
+
+	"tandem/client"
+)
 
 // A request reads as its command, and keeps all its other arguments. A value can't choose the command.
 func TestCommandOf(t *testing.T) {
@@ -22,6 +26,21 @@ func TestCommandOf(t *testing.T) {
 	} {
 		if got := CommandOf(request); got != want {
 			t.Errorf("%s reads as %q, want %q", request, got, want)
+		}
+	}
+}
+
+// A VM's trail begins with the request that has made it from another VM or from a file.
+func TestTrailOfNewVM(t *testing.T) {
+	for request, want := range map[string]bool{
+		"POST /v1/vms/old/clone name=db start=true": true,
+		"POST /v1/snapshots/import name=db":         true,
+		"POST /v1/vms/old/rewind as=db":             true,
+		"POST /v1/vms/old/clone name=db2":           false,
+		"POST /v1/vms/old/secrets name=db":          false,
+	} {
+		if got := matches(client.AuditQuery{VM: "db"}, client.AuditEntry{VM: "old", Request: request}); got != want {
+			t.Errorf("%s is in the trail of db: %v", request, got)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func selectEntries(q client.AuditQuery, list []client.AuditEntry) []client.Audit
 }
 
 func matches(q client.AuditQuery, e client.AuditEntry) bool {
-	ofVM := q.VM == "" || e.VM == q.VM
+	ofVM := q.VM == "" || e.VM == q.VM || createdVM(e.Request) == q.VM
 	ofKind := q.Kind == "" || e.Kind == q.Kind
 	inPeriod := !e.Time.Before(q.Since) && (q.Until.IsZero() || !e.Time.After(q.Until))
 	return ofVM && ofKind && inPeriod && strings.Contains(e.By, q.By)
