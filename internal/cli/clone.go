@@ -76,6 +76,7 @@ func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, task *waiter, le
 	if err := task.waitUnless(ctx, leave, nil); err != nil || leave {
 		return err
 	}
+	warnIfDown(ctx, c.ErrOrStderr(), a.client(), vm)
 	v, err := task.vm(ctx, vm)
 	if err != nil {
 		return err

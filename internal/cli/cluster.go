@@ -51,6 +51,9 @@ func asking(use, short string, min, max int, what string, run func(context.Conte
 			if err := a.check(); err != nil {
 				return err
 			}
+			if min > 0 && list[0] == "" { // as from a variable that the shell does not have
+				return fmt.Errorf("the first argument is empty: give %s", what)
+			}
 			return a.explain(c.Context(), run(c.Context(), c, a, list))
 		}}
 	a.add(c)

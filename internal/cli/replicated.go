@@ -99,7 +99,7 @@ func tellFateOfDisks(w io.Writer, v client.VMInfo, deleted bool) {
 	for _, disk := range disks {
 		switch address := disk.Address(); {
 		case site.IsReplicated(disk.Address()) && deleted:
-			fmt.Fprintf(w, "The data on %s is deleted on all hosts.\n", address)
+			fmt.Fprintf(w, "The data on %s is being deleted. A host that is down deletes its copy when it returns.\n", address)
 		case site.IsReplicated(disk.Address()):
 			tellKept(w, address)
 		case site.IsShared(address):

@@ -52,6 +52,7 @@ func importSnapshotCommand() *cobra.Command {
 				if err := task.waitUnless(ctx, false, nil); err != nil {
 					return err
 				}
+				warnIfDown(ctx, c.ErrOrStderr(), a.client(), done.VM)
 			}
 			return a.print(c.OutOrStdout(), done, func(w io.Writer) { describeImport(w, done, q.Start) })
 		})

@@ -93,6 +93,7 @@ func startCommand() *cobra.Command {
 		if err := stale.start(ctx, c.ErrOrStderr(), daemon, list[0]); err != nil {
 			return err
 		}
+		warnIfDown(ctx, c.ErrOrStderr(), daemon, list[0])
 		return wait.await(ctx, c.OutOrStdout(), a, list[0])
 	})
 	c.Long = "A VM with replicated disks starts only on a host whose copy of them is current. If that host is\n" +
