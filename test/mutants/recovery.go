@@ -31,7 +31,7 @@ var ofRecovery = []mutant{
 	{"recovery: a removed machine gets a certificate", "internal/cluster/node/rollcall/rollcall.go",
 		"!isKnown || m.Removed || justRemoved ||", "!isKnown || justRemoved && false ||", "./internal/cluster/node/rollcall", "TestWhoLearnsWhat", ""},
 	{"recovery: a server without a log founds an empty cluster", "internal/cluster/node/member/member.go",
-		"unanswered = errMustWait", "unanswered = nil", "./test/emergency", "TestForks/the_founder", ""},
+		"unanswered = errMustWait", "unanswered = nil", "./test/emergency", "TestForks/lose.*log", ""},
 	{"recovery: nobody succeeds voters that have lost their logs", "internal/cluster/split/split.go",
 		"d.Step = Continue", "d.Step = Stay", "./test/emergency", "TestForks/the_founder", ""},
 	{"recovery: a member that was replaced counts on its old seats", "internal/cluster/split/split.go",
