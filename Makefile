@@ -117,7 +117,7 @@ test-computing:
 	MAKEFLAGS= nice $(MAKE) vet unit-plain $(if $(SHORT),,arm64) lint provider-check licences
 	@$(if $(SHORT),$(call NOT_DONE,make race and make arm64. The first is part of make test-data and both are part of make test-all))
 
-quick: build ## a first verdict: vet, one real failover, and the tests of what has changed since BASE and of its importers
+quick: build ## a first verdict: vet, one real failover, and the tests of what has changed since BASE, of its importers and of the simulations
 	$(GOFMT)
 	$(GO) vet ./...
 	$(BIN) demo --before 1s --after 1s $(DEMO)

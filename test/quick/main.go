@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Quick runs the short tests of the packages that have changed, and then those of the packages that import them:
+// Quick runs the short tests of the packages that have changed, then those of their importers, and then the simulations:
 //
 //	go run ./test/quick [-base COMMIT]
 //
@@ -10,13 +10,13 @@ package main
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"strings"
+
+	"tandem/test/quick/scope"
 )
 
 func main() {
@@ -33,21 +33,25 @@ func run(base string) error {
 	if err != nil {
 		return err
 	}
-	packages, err := listPackages()
+	packages, err := scope.List()
 	if err != nil {
 		return err
 	}
-	c := choose(packages, files)
-	for _, stage := range [][]string{c.changed, c.importers} {
-		if len(stage) == 0 {
+	c := scope.Choose(packages, files)
+	for _, stage := range []struct {
+		name     string
+		packages []string
+	}{{"the changed packages", c.Changed}, {"their importers", c.Importers}, {"the simulations and the packages above the change", c.Wholes}} {
+		if len(stage.packages) == 0 {
 			continue
 		}
-		cmd := exec.Command("go", append([]string{"test", "-failfast"}, stage...)...)
+		cmd := exec.Command("go", append([]string{"test", "-failfast"}, stage.packages...)...)
 		if cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr; cmd.Run() != nil {
-			return errors.New("the tests have failed")
+			return fmt.Errorf("the tests of %s have failed", stage.name)
 		}
+		fmt.Printf("The tests of %s pass.\n", stage.name)
 	}
-	fmt.Println("Left out, because they import a change only through other packages:", cmp.Or(strings.Join(c.indirect, " "), "none"))
+	fmt.Println("Left out, because they import a change only through other packages:", cmp.Or(strings.Join(c.LeftOut, " "), "none"))
 	fmt.Println("Also left out: the provider, lint, the race detector, the long tests and the end-to-end tests. make test-all runs all of these.")
 	return nil
 }
@@ -72,16 +76,6 @@ func changedFiles(base string) ([]string, error) {
 	files := strings.FieldsFunc(string(changed)+string(untracked), func(r rune) bool { return r == 0 })
 	fmt.Printf("Files that differ from %.8s, the merge base with %s: %d. BASE names another commit.\n", since, base, len(files))
 	return files, err
-}
-
-func listPackages() (list []pkg, err error) {
-	out, err := output("go", "list", "-json=ImportPath,Imports,TestImports,XTestImports,Deps", "./...")
-	for in := json.NewDecoder(bytes.NewReader(out)); err == nil && in.More(); {
-		var p pkg
-		err = in.Decode(&p)
-		list = append(list, p)
-	}
-	return list, err
 }
 
 func output(program string, args ...string) ([]byte, error) {
