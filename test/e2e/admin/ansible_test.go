@@ -136,10 +136,10 @@ func TestAnsibleUpgrade(t *testing.T) {
 		{host: "a", line: "tandem create db --image db --disk replicated --ft --start --network tap:db0,bridge=br0"},
 		{host: "a", line: "tandem ft status db --wait 5m"},
 	})
-	c.must("a", "echo "+checkPassword+" | tandem secret set db redis")
+	c.must("a", "echo "+checkPassword+" | tandem secret set db "+checkPasswordName)
 	before := c.copies()
 
-	c.Until("the last release has stored the password on the witness", time.Minute, c.witnessHasPassword)
+	c.Until("the password's record has reached the witness", time.Minute, func() bool { return c.witnessHas(checkPasswordName) })
 	c.play("upgrade.yml", packages, "--limit a")
 	token := strings.TrimSpace(c.must("a", "tandem cluster token create --role admin --vm 'plant-*'"))
 	const ask = `curl -s --cacert ca.pem -H "Authorization: Bearer $TOKEN" -w %{http_code} -o /dev/null https://$HOST:7380/v1/vms/db`
@@ -171,10 +171,11 @@ func TestAnsibleUpgrade(t *testing.T) {
 	lab.Report(t, "Through a rolling upgrade from the last release, a client kept its connection, and lost none of %d acknowledged writes.", writes)
 }
 
-const checkPassword = "correct-horse-4711-battery"
+// The name is never encrypted, so it shows that a search of the witness's files would find the password.
+const checkPasswordName, checkPassword = "login-of-the-check", "correct-horse-4711-battery"
 
-func (c controller) witnessHasPassword() bool {
-	return strings.Contains(c.must("c", "grep -Rqs "+checkPassword+" /var/lib/tandem* && echo found || true"), "found")
+func (c controller) witnessHas(text string) bool {
+	return strings.Contains(c.must("c", "grep -Rqs "+text+" /var/lib/tandem* && echo found || true"), "found")
 }
 
 // checkIsolation checks that an upgraded cluster has what a new one has: a user ID for each VM, and no plain secret on the witness.
@@ -187,7 +188,9 @@ func (c controller) checkIsolation() {
 			c.T.Errorf("a copy runs as the user %d", uid)
 		}
 	}
-	c.must("a", "tandem cluster certificates rotate") // which would come by itself after ten minutes
-	c.Until("the password has left the witness", 3*time.Minute, func() bool { return !c.witnessHasPassword() })
+	c.must("a", "tandem cluster certificates rotate") // it seals what a release before 0.9.0 has stored
+	c.Until("the witness has the password's name, but not the password", 3*time.Minute, func() bool {
+		return c.witnessHas(checkPasswordName) && !c.witnessHas(checkPassword)
+	})
 	c.must("a", "tandem ft status db --wait 5m; tandem ft test-failover db --yes")
 }

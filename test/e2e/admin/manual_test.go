@@ -26,7 +26,7 @@ func TestManual(t *testing.T) {
 	c.followPage("tutorial.md")
 	c.followPage("monitoring.md")
 	if pagetest.Updating() {
-		time.Sleep(3 * time.Minute) // or the boot would be most of the VM's record
+		time.Sleep(3 * time.Minute) // the pictures should show a VM that has run for a while
 		c.picture("dashboard-ok.png", "#/", 780)
 		c.pictureTrouble()
 	}
