@@ -6,6 +6,7 @@ import (
 	"iter"
 	"strconv"
 	"strings"
+	"unicode"
 )
 
 // Stanza is one paragraph of a control file, as text (deb-control(5)).
@@ -164,7 +165,7 @@ func parseRelation(text string) (Relation, error) {
 		}
 	}
 	r.Name, r.Arch, _ = strings.Cut(r.Name, ":")
-	if r.Name == "" || strings.ContainsAny(r.Name, " \t\n[<") {
+	if r.Name == "" || strings.ContainsAny(r.Name, "[<") || strings.ContainsFunc(r.Name, unicode.IsSpace) {
 		return r, malformed("relation %q", text)
 	}
 	return r, nil
