@@ -155,7 +155,7 @@ func (s *Symbols) add(y symbol) error {
 
 // printable is a name without what would break a line of the map.
 func printable(name string) string {
-	name = name[:min(len(name), maxName)]
+	name = strings.ToValidUTF8(name[:min(len(name), maxName)], "?") // Map would turn each invalid byte into three
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f {
 			return '?'
