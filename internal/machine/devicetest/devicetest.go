@@ -113,7 +113,9 @@ func (g *Guest) MoveTo(twin Device, unsaved ...string) {
 		f, ok := p.Last().(cmp.StructField)
 		return ok && (f.Type().Kind() == reflect.Interface || f.Type().Kind() == reflect.Func || slices.Contains(unsaved, f.Name()))
 	}
-	diff := cmp.Diff(g.device, twin, cmp.Exporter(func(reflect.Type) bool { return true }), cmp.FilterPath(ignored, cmp.Ignore()), cmpopts.EquateEmpty())
+	// By itself, cmp needs seconds for the data of a large write, and the fuzzer takes that for a hang.
+	data := cmp.FilterValues(func(a, b []byte) bool { return len(a)+len(b) > 0 }, cmp.Comparer(bytes.Equal))
+	diff := cmp.Diff(g.device, twin, cmp.Exporter(func(reflect.Type) bool { return true }), cmp.FilterPath(ignored, cmp.Ignore()), cmpopts.EquateEmpty(), data)
 	if loader.Err() != nil || diff != "" {
 		g.T.Fatalf("the restored device has the error %v, and these differences:\n%s", loader.Err(), diff)
 	}
