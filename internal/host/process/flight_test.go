@@ -126,6 +126,9 @@ func (f *FlightFile) contents(t *testing.T) []byte {
 
 // A recording begins in the middle of a run, and replays however it has ended.
 func TestFlight(t *testing.T) {
+	if !inChild(t) {
+		return
+	}
 	stream := flightStream(t, false)
 	f := newFlightFile(t, false)
 	whole, err := receiveFlight(t, f, stream, flightMessage(flightCrash, "crashed"), flightMessage(flightEnd, "off"))

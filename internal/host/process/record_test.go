@@ -90,6 +90,9 @@ func TestRecordingIsWrittenInTime(t *testing.T) {
 // A file that can't grow ends the recording: it is told once and at once, what is there
 // is whole, and the VM is not disturbed.
 func TestRecordingFileIsFull(t *testing.T) {
+	if !inChild(t) {
+		return
+	}
 	r, clock := testRecording(t)
 	var told []string
 	r.tell = func(line string) { told = append(told, line) }
