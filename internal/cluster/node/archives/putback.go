@@ -150,7 +150,7 @@ func (w *puttingBack) awaitBase(ctx context.Context, r *tasks.Run) error {
 			lacking = checkPresent(ctx, unsealed(w.rw.Records, s), v, time.Now())
 		}
 		if errors.Is(lacking, errNotYet) {
-			r.Show(ctx, "base", "waiting for the first base since the VM's start")
+			r.Show(ctx, "base", "waiting until the archive has the VM's present state")
 		}
 		return !errors.Is(lacking, errNotYet)
 	})
