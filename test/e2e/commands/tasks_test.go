@@ -39,10 +39,10 @@ func TestTasksTrial(t *testing.T) {
 			}
 		}
 	}
-	each("kill", func(c taskCase) { b.interfere(c, kill) })
+	each("kill", func(c taskCase) { b.interruptEverywhere(c, kill) })
 	each("cancel", func(c taskCase) { cancels += b.cancelEverywhere(c, kill) })
 	each("midway", func(c taskCase) {
-		b.interfere(c, func(at breakpoint) {
+		b.interruptEverywhere(c, func(at breakpoint) {
 			if strings.HasPrefix(at.name, "in-") {
 				at.release()
 				time.Sleep(rand.N(300 * time.Millisecond))
@@ -52,6 +52,30 @@ func TestTasksTrial(t *testing.T) {
 	})
 	each("power", func(c taskCase) { b.interfere(c, func(at breakpoint) { cuts += b.cutPowerAfter(c.kind, at) }) })
 	lab.Report(t, "All tasks were done or undone after %d kills of a daemon, %d power cuts and %d cancellations, and left nothing behind.", kills, cuts, cancels)
+}
+
+// interruptEverywhere calls fault once at each breakpoint. A task is rightly given up if one phase is interrupted
+// more than tasks.MaxRestarts times, so further breakpoints of that phase are left to another task.
+func (b *taskLab) interruptEverywhere(c taskCase, fault func(breakpoint)) {
+	met := map[string]bool{}
+	for left := true; left; {
+		left = false
+		restarts := 0
+		b.interfere(c, func(at breakpoint) {
+			switch {
+			case met[at.name]:
+			case restarts == tasks.MaxRestarts:
+				left = true
+			default:
+				met[at.name] = true
+				restarts++
+				fault(at)
+			}
+			if strings.HasPrefix(at.name, "after-") {
+				restarts = 0
+			}
+		})
+	}
 }
 
 // cutPowerAfter cuts the power of a host that has done a phase, and has not recorded that. What it has recorded must be on its drive.

@@ -17,8 +17,8 @@ const (
 	// awayTime is how long a task waits for its daemon to return. After that it is undone, unless it has committed, because its VM
 	// has changed too much.
 	awayTime = 10 * time.Minute
-	// maxRestarts keeps a phase that crashes its daemon from doing so for ever.
-	maxRestarts = 5
+	// MaxRestarts keeps a phase that crashes its daemon from doing so for ever.
+	MaxRestarts = 5
 )
 
 // Keep resumes the tasks that this host is responsible for, and interrupts the running tasks that were cancelled.
@@ -50,7 +50,7 @@ func (rn *Runner) takeUp(s *registry.Snapshot, t registry.Task, now time.Time) (
 	late, why := now.Sub(t.Updated) > awayTime, cmp.Or(cancellation(t), deletion(s, t))
 	gone := !member || h.Dead != ""
 	canExpire := !t.Committed && (!portable || rn.kinds[t.Kind].Expires)
-	expired := canExpire && (late || t.Restarts >= maxRestarts)
+	expired := canExpire && (late || t.Restarts >= MaxRestarts)
 	mayBeAccepting := t.Step == "" && h.Witness // A witness has no heartbeat, so it looks down while it accepts a request.
 	switch {
 	case t.Generation != s.Identity.Generation: // The task may have ended long ago, so even undoing it could destroy data.

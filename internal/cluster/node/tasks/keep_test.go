@@ -29,7 +29,7 @@ func TestTakeUp(t *testing.T) {
 		"portable":    func(t *registry.Task) { t.Kind = client.TaskMove },
 		"expiring":    func(t *registry.Task) { t.Kind = client.TaskPutBack },
 		"deleted":     func(t *registry.Task) { t.Made = now },
-		"crashing":    func(t *registry.Task) { t.Restarts = maxRestarts },
+		"crashing":    func(t *registry.Task) { t.Restarts = MaxRestarts },
 		"rolled-back": func(t *registry.Task) { t.Generation++ },
 	}
 	for facts, want := range map[string]client.TaskState{
