@@ -41,7 +41,7 @@ func run(base string) error {
 	for _, stage := range []struct {
 		name     string
 		packages []string
-	}{{"the changed packages", c.Changed}, {"their importers", c.Importers}, {"the simulations and the packages above the change", c.Wholes}} {
+	}{{"the changed packages", c.Changed}, {"their importers and readers", c.Importers}, {"the simulations and the packages above the change", c.Wholes}} {
 		if len(stage.packages) == 0 {
 			continue
 		}
@@ -52,7 +52,7 @@ func run(base string) error {
 		fmt.Printf("The tests of %s pass.\n", stage.name)
 	}
 	fmt.Println("Left out, because they import a change only through other packages:", cmp.Or(strings.Join(c.LeftOut, " "), "none"))
-	fmt.Println("Also left out: the provider, lint, the race detector, the long tests and the end-to-end tests. make test-all runs all of these.")
+	fmt.Println("Also left out: the provider, lint, the race detector, the long tests, most seeds of the simulations and the end-to-end tests. make test-all runs those.")
 	return nil
 }
 

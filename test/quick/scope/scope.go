@@ -7,8 +7,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"os"
 	"os/exec"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -17,14 +19,17 @@ const module = "tandem"
 
 // Package is a package as go list describes it.
 type Package struct {
-	ImportPath                               string
+	ImportPath, Dir                          string
 	Imports, TestImports, XTestImports, Deps []string
+	EmbedFiles, TestGoFiles, XTestGoFiles    []string
+
+	reads []string // the paths outside the package that its tests name, which may be patterns or prefixes
 }
 
 // List returns all packages of the module.
 func List() (list []Package, err error) {
 	var said strings.Builder
-	cmd := exec.Command("go", "list", "-json=ImportPath,Imports,TestImports,XTestImports,Deps", module+"/...")
+	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,Imports,TestImports,XTestImports,Deps,EmbedFiles,TestGoFiles,XTestGoFiles", module+"/...")
 	cmd.Stderr = &said
 	out, err := cmd.Output()
 	if err != nil {
@@ -32,16 +37,48 @@ func List() (list []Package, err error) {
 	}
 	for in := json.NewDecoder(bytes.NewReader(out)); err == nil && in.More(); {
 		var p Package
-		err = in.Decode(&p)
+		if err = in.Decode(&p); err == nil {
+			err = p.findReads()
+		}
 		list = append(list, p)
 	}
 	return list, err
 }
 
+var outsidePath = regexp.MustCompile(`"(\.\./[^"]+)"`)
+
+// findReads notes the relative paths in the package's tests. Some are only examples of bad input, which costs a needless run at worst.
+func (p *Package) findReads() error {
+	for _, name := range slices.Concat(p.TestGoFiles, p.XTestGoFiles) {
+		text, err := os.ReadFile(path.Join(p.Dir, name))
+		if err != nil {
+			return err
+		}
+		for _, m := range outsidePath.FindAllSubmatch(text, -1) {
+			p.reads = append(p.reads, path.Join(p.ImportPath, string(m[1])))
+		}
+	}
+	return nil
+}
+
+// readsFile reports whether the package's tests may read a file of the module.
+func (p *Package) readsFile(file string) bool {
+	file = path.Join(module, file)
+	return slices.ContainsFunc(p.reads, func(pattern string) bool {
+		matches, _ := path.Match(pattern, file) // a malformed pattern matches nothing
+		return matches || strings.HasPrefix(file, pattern)
+	})
+}
+
+// embeds reports whether a file of the module is compiled into the package.
+func (p *Package) embeds(file string) bool {
+	return slices.ContainsFunc(p.EmbedFiles, func(name string) bool { return path.Join(p.ImportPath, name) == path.Join(module, file) })
+}
+
 // Choice sorts the packages that a change can affect.
 type Choice struct {
 	Changed   []string
-	Importers []string
+	Importers []string // and the packages whose tests read a changed file
 	// Wholes use a change only through other packages, but their job is to test it together with those.
 	// They are the packages in the directories above the change, and the simulations.
 	Wholes  []string
@@ -61,7 +98,7 @@ func Choose(packages []Package, files []string) (c Choice) {
 			owner = path.Dir(owner)
 		}
 		tested[owner] = true
-		if !strings.HasSuffix(file, "_test.go") && !strings.Contains(file, "/testdata/") {
+		if p := byPath[owner]; p.embeds(file) || !strings.HasSuffix(file, "_test.go") && !strings.Contains(file, "/testdata/") {
 			built[owner] = true
 			for dir := owner; dir != module; dir = path.Dir(dir) {
 				above[dir] = true
@@ -75,7 +112,7 @@ func Choose(packages []Package, files []string) (c Choice) {
 		switch {
 		case tested[p.ImportPath]:
 			c.Changed = append(c.Changed, p.ImportPath)
-		case slices.Contains(files, "go.mod"), slices.ContainsFunc(imports, isBuilt):
+		case slices.Contains(files, "go.mod"), slices.ContainsFunc(imports, isBuilt), slices.ContainsFunc(files, p.readsFile):
 			c.Importers = append(c.Importers, p.ImportPath)
 		case !slices.ContainsFunc(imports, usesBuilt): // the change cannot affect it
 		case above[p.ImportPath], strings.HasPrefix(p.ImportPath, module+"/test/"):

@@ -4,6 +4,7 @@ package scope
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -32,6 +33,31 @@ func TestChoose(t *testing.T) {
 	} {
 		if got := strings.ReplaceAll(fmt.Sprint(Choose(packages, []string{file})), module, "."); got != want {
 			t.Errorf("%s: %s, want %s", file, got, want)
+		}
+	}
+}
+
+// A file also reaches tests without an import: a package embeds it from its testdata, or a test reads it from elsewhere.
+func TestChooseWithoutImport(t *testing.T) {
+	packages, err := List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		file, dir string
+		chosen    bool
+	}{
+		{"internal/machine/machinetest/testdata/service.c", "internal/machine", true},
+		{"packaging/tandem-node.service", "internal/cli", true},
+		{"docs/reference/settings.md", "internal/cluster/vmspec", true},
+		{"internal/image/xfs/testdata/xfs.zst", "internal/image/guestfiles", true},
+		{"internal/core/ft/primary.go", "test/mutants", true},
+		{"internal/image/xfs/testdata/xfs.zst", "internal/cli", false},
+		{"docs/reference/settings.md", "internal/image/guestfiles", false},
+	} {
+		got := Choose(packages, []string{c.file})
+		if chosen := slices.Contains(got.Importers, module+"/"+c.dir); chosen != c.chosen {
+			t.Errorf("for %s, %s is chosen: %v, want %v", c.file, c.dir, chosen, c.chosen)
 		}
 	}
 }
