@@ -54,7 +54,7 @@ func TestTasksTrial(t *testing.T) {
 	lab.Report(t, "All tasks were done or undone after %d kills of a daemon, %d power cuts and %d cancellations, and left nothing behind.", kills, cuts, cancels)
 }
 
-// interruptEverywhere calls fault once at each breakpoint. A task is rightly given up if one phase is interrupted
+// interruptEverywhere calls fault once at each breakpoint. Most kinds of task are given up if one phase is interrupted
 // more than tasks.MaxRestarts times, so further breakpoints of that phase are left to another task.
 func (b *taskLab) interruptEverywhere(c taskCase, fault func(breakpoint)) {
 	met := map[string]bool{}

@@ -17,7 +17,7 @@ const (
 	// awayTime is how long a task waits for its daemon to return. After that it is undone, unless it has committed, because its VM
 	// has changed too much.
 	awayTime = 10 * time.Minute
-	// MaxRestarts keeps a phase that crashes its daemon from doing so for ever.
+	// MaxRestarts keeps a phase that crashes its daemon from doing so for ever. It holds for the tasks that can expire.
 	MaxRestarts = 5
 )
 
