@@ -125,6 +125,8 @@ func (w *moving) Undo(ctx context.Context, r *tasks.Run) error {
 		switch in := observe.InstanceOf(s, v); {
 		case v.Move.Done:
 			return tasks.ErrTooLate
+		case !v.Move.Ended() && r.Task().Step == "" && r.Task().CancelledBy == "":
+			return tasks.ErrTooLate // The daemon stopped just after it had stored the order, and the primary's host may be acting on it.
 		case !v.Move.Ended():
 			v.Move.Over = r.Task().Error
 		case r.Task().CancelledBy != "" && observe.Roles[w.Move.Role] == cluster.PrimaryRole && in.Primary.Host == w.Move.To:
