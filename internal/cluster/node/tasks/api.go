@@ -36,7 +36,7 @@ func (rn *Runner) List(ctx context.Context, query url.Values) ([]client.Task, er
 	list, vm := []client.Task{}, query.Get("vm")
 	for _, t := range kept {
 		if t.Within(api.Who(ctx).Scope) && (vm == "" || t.VM == vm || t.Of == vm) {
-			list = append(list, t)
+			list = append(list, rn.withHostState(t))
 		}
 	}
 	slices.SortFunc(list, func(a, b client.Task) int { return a.Began.Compare(b.Began) })
@@ -89,13 +89,21 @@ func (rn *Runner) Get(ctx context.Context, id string) (client.Task, error) {
 		now := r.(*Run).Task()
 		t.Phase, t.Doing, t.Progress, t.Left = now.Phase, now.Doing, now.Progress, now.Left
 	}
+	if err != nil {
+		return t.Task, err
+	}
+	return rn.withHostState(t.Task), nil
+}
+
+// withHostState replaces the last progress of a task whose host is down, because that task is not moving.
+func (rn *Runner) withHostState(t client.Task) client.Task {
 	s := rn.records.Newest()
 	h, _ := s.Node(t.Host)
 	hostIsDown := t.Host != rn.records.Self() && !h.Witness && !s.Alive[t.Host].Tasks
-	if err == nil && !t.Over() && hostIsDown {
+	if !t.Over() && hostIsDown {
 		t.Doing, t.Progress, t.Left = "waiting for "+t.Host+", which is down", client.Progress{}, 0
 	}
-	return t.Task, err
+	return t
 }
 
 // Wait returns a task once it has ended, in whichever way.

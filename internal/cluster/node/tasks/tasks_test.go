@@ -11,6 +11,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
@@ -141,4 +142,23 @@ func TestSpaceInStore(t *testing.T) {
 			b.Refused(claim("/two"), "is too full")
 		}
 	})
+}
+
+// A task whose host is down does not seem to progress, neither alone nor in the list.
+func TestHostIsDown(t *testing.T) {
+	b := newBed(t)
+	c, s := b.Load()
+	b.Must(c.SaveNode(b.Admin, s, client.Node{Name: "b"}))
+	recordstest.Eventually(t, "b is a member", func() bool { _, member := b.Records.Newest().Node("b"); return member })
+	c, s = b.Load()
+	b.Must(c.AddTask(b.Admin, s, registry.Task{Generation: s.Identity.Generation, Updated: time.Now(),
+		Task: client.Task{ID: "t", Role: client.Operate, Kind: kind, Host: "b", State: client.TaskRunning, Doing: "copying", Left: 6}}))
+	one, err := b.Runner.Get(b.Admin, "t")
+	list, other := b.Runner.List(b.Admin, nil)
+	b.Must(err, other)
+	for _, got := range []client.Task{one, list[0]} {
+		if got.Doing != "waiting for b, which is down" || got.Left != 0 {
+			t.Errorf("the task is %q, with %d s left", got.Doing, got.Left)
+		}
+	}
 }
