@@ -82,7 +82,7 @@ func componentState(c client.Component) string {
 // healthSummary is the HEALTH column of tandem list: what has failed, and the machines that the
 // VM cannot do without.
 func healthSummary(v client.VMInfo) string {
-	var failed, machines []string
+	var failed, consequences, machines []string
 	known := false
 	for _, c := range v.DiskCopies {
 		if c.State == client.DiskSynchronizing {
@@ -94,8 +94,12 @@ func healthSummary(v client.VMInfo) string {
 	}
 	for _, c := range v.Health {
 		known = known || c.State != client.Unknown
-		if oneCopy := c.Kind == client.KindDisk && c.State == client.Degraded && len(v.DiskCopies) > 0; c.Failed() && c.Cause == "" && !oneCopy {
+		switch oneCopy := c.Kind == client.KindDisk && c.State == client.Degraded && len(v.DiskCopies) > 0; {
+		case !c.Failed() || oneCopy:
+		case c.Cause == "":
 			failed = append(failed, c.Subject()+" "+c.State)
+		default:
+			consequences = append(consequences, c.Subject()+" "+c.State)
 		}
 	}
 	for _, p := range v.SinglePoints {
@@ -107,6 +111,8 @@ func healthSummary(v client.VMInfo) string {
 	switch {
 	case len(failed) > 0:
 		return strings.Join(failed, ", ")
+	case len(consequences) > 0: // their cause is not among the VM's components
+		return strings.Join(consequences, ", ")
 	case known:
 		return "ok"
 	}

@@ -32,3 +32,14 @@ func TestResyncIsShown(t *testing.T) {
 		t.Errorf("unexpected warning: %s", &warnings)
 	}
 }
+
+// The list names a cause instead of its consequences, but never calls a VM with a failed component ok.
+func TestHealthOfConsequences(t *testing.T) {
+	disk := client.Component{Kind: client.KindDisk, Name: "db/0", State: client.Down, Cause: "host a"}
+	host := client.Component{Kind: client.KindHost, Name: "a", State: client.Down}
+	for want, health := range map[string][]client.Component{"disk db/0 down": {disk}, "host a down": {disk, host}} {
+		if got := healthSummary(client.VMInfo{Health: health}); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

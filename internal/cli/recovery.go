@@ -107,6 +107,9 @@ func printDead(w io.Writer, a *asks, q client.DeadRequest, answer client.Rescue)
 		switch {
 		case q.DryRun:
 			printForecasts(w, answer.VMs)
+			if len(answer.VMs) == 0 {
+				fmt.Fprintln(w, "No VM that should run would be affected.")
+			}
 			if len(rest) > 0 {
 				fmt.Fprintf(w, "There is no answer from %s either, so name that too.\n", strings.Join(rest, " and "))
 			}

@@ -49,6 +49,8 @@ func snapshotNote(s client.SnapshotInfo) string {
 		return "temporary, for a clone"
 	case len(s.Hosts) > 1:
 		return ""
+	case s.CopyingTo != "" && s.Total == 0:
+		return fmt.Sprintf("only on %s; being copied to %s", s.Host, s.CopyingTo)
 	case s.CopyingTo != "":
 		return fmt.Sprintf("only on %s; being copied to %s: %s", s.Host, s.CopyingTo, share(s.Progress))
 	case s.CopyError != "":

@@ -28,6 +28,7 @@ var Commands = []Command{
 	{"GET /v1/cluster/backup", "", "cluster backup"},
 	{"POST /v1/cluster/confirm", "", "cluster confirm"},
 	{"POST /v1/cluster/continue", "", "cluster dead"},
+	{"POST /v1/cluster/dead", "dry_run=true", "cluster dead --dry-run"},
 	{"POST /v1/cluster/dead", "", "cluster dead"},
 	{"POST /v1/cluster/init", "", "cluster init"},
 	{"POST /v1/cluster/join", "", "cluster join"},

@@ -11,6 +11,7 @@ import (
 // A request reads as its command, and keeps all its other arguments. A value can't choose the command.
 func TestCommandOf(t *testing.T) {
 	for request, want := range map[string]string{
+		`POST /v1/cluster/dead dry_run=true off="[a]"`:    `cluster dead --dry-run (off="[a]")`,
 		`POST /v1/cluster/continue off="[a w]"`:           `cluster dead (off="[a w]")`,
 		"PATCH /v1/vms/db power=false":                    "stop db",
 		"PATCH /v1/vms/db ft=false power=true":            "start db (ft=false)",

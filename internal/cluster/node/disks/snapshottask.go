@@ -113,7 +113,7 @@ func (w *snapshotting) take(ctx context.Context, r *tasks.Run) (err error) {
 		err = w.filler.snapshotOff(ctx, r, w.VM, w.Number, w.Epoch)
 		w.Failed = err != nil && ctx.Err() == nil
 	default:
-		err = api.Refuse("the daemon on %s stopped before it had finished the snapshot: try again", w.OffOn)
+		err = api.Refuse("the daemon on %s stopped before it had finished the snapshot: try again once it is back", w.OffOn)
 	}
 	if err != nil {
 		return err
