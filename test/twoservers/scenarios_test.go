@@ -91,7 +91,7 @@ func TestFenceDevices(t *testing.T) {
 		"off counts only in silence":     onLAN + "port a; port b; cut a; 30s; serving a b; calm",
 		"only the kernel answers":        armed + "kill b; crash b; 40s; fenced 0 0; serving a -; on b; paired",
 		"only the backup has a device":   armed + "forget-device a; move y a; 30s; paired; hang b; 10s; fenced 0 1; serving a a; tie-breaker on",
-		"the first has no copies":        armed + "crash a; cut a; 40s; fenced 1 0; serving b b",
+		"the first has no copies":        armed + "cut a; crash a; 40s; fenced 1 0; serving b b", // the cut is first, or b might waive a promise in between
 		"a VM has no fault tolerance":    armed + "plain b; 10s; cut a; 12s; connect a; 20s; fenced 0 0; paired; hang b; 30s; serving a a",
 		"the operator learns of it":      armed + "hang b; 30s; warns tandem on a has switched b off; sent has switched b off; connect b; on b; 70s; calm",
 		"also after a reboot":            armed + "hang b; 30s; off a; on a; 30s; warns tandem on a has switched b off; connect b; on b; 70s; calm; off a; on a; 30s; calm",
