@@ -202,7 +202,12 @@ func (s *simulation) checkConditions() {
 	if s.live != nil && allInService && onlyBusy {
 		s.require(s.hasBackup(), "rule 3: a busy server costs the VM its backup", "")
 	}
-	isOld := func(c client.Condition) bool { return !c.Since.IsZero() && time.Since(c.Since) > 2*notify.Settle }
+	isOld := func(c client.Condition) bool {
+		// A guest that fails again after a boot keeps the date of its outage, but the status says only that it starts for the first minute.
+		ofGuest := c.Kind == condition.CheckFailing || c.Kind == condition.GuestSilent
+		justShown := ofGuest && c.Since.Before(s.guest.booted) && time.Since(s.guest.booted) < StepTime
+		return !c.Since.IsZero() && time.Since(c.Since) > 2*notify.Settle && !justShown
+	}
 	for _, c := range list.Unmuted() {
 		if c.Severity != client.SeverityInfo && !condition.IsTransient(c) && isOld(c) {
 			s.require(s.isTold(c), "rule 5: no message has told of "+c.ID, "")

@@ -82,6 +82,7 @@ func TestRareFaults(t *testing.T) {
 		"duplicate":  ": start; duplicate",
 		"unknown":    "port: start; service; stop start",
 		"repaired":   "tag=card dhcp deaf told evpn: address start; vlan@b; repair",
+		"boots-late": "tag=none witness=outside dhcp told evpn: start; freeze vlan@a; stop start; power-cut; move; repair",
 	} {
 		t.Run(name, func(t *testing.T) { simulate(t, text, nil) })
 	}
