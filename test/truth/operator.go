@@ -228,6 +228,7 @@ func (s *simulation) declareDead(last int, thenOff bool) {
 		if err == nil && s.readStatus() {
 			s.forgot = s.forgot || s.alone[1-last] || s.wanted != s.info.Power
 			s.alone[last], s.wanted = true, s.info.Power
+			s.forgetMissed(last)
 		}
 		if thenOff {
 			s.Machines[last].PowerOff()

@@ -32,6 +32,8 @@ type diary struct {
 	takeovers    int
 	lostPower    bool
 	misaddressed int // for how many seconds the guest's address has been wrong or shared
+	// missed lists the seconds in which each server was off, since all daemons last ran.
+	missed [2][]int
 }
 
 // keepDiary has the client write once a second.
@@ -67,7 +69,21 @@ func (s *simulation) keepDiary() {
 	if s.addressIsHidden() {
 		now.state = client.StateUnobserved
 	}
+	for server := range s.missed {
+		if now.watched {
+			s.missed[server] = nil
+		} else if s.Machines[server].Off && now.state == client.StateServed {
+			s.missed[server] = append(s.missed[server], len(s.seconds))
+		}
+	}
 	s.began, s.seconds = cmp.Or(s.began, time.Now()), append(s.seconds, now)
+}
+
+// forgetMissed is called when a server continues alone. Its records lack the time in which the VM served without it.
+func (d *diary) forgetMissed(server int) {
+	for _, at := range d.missed[server] {
+		d.seconds[at].state = client.StateUnobserved
+	}
 }
 
 // addressIsHidden is called once a second. The hosts need up to a minute to find a fault of the guest's address,

@@ -82,6 +82,7 @@ func TestRareFaults(t *testing.T) {
 		"duplicate":  ": start; duplicate",
 		"unknown":    "port: start; service; stop start",
 		"repaired":   "tag=card dhcp deaf told evpn: address start; vlan@b; repair",
+		"old-record": "tag=none witness=inside told automatic: start; off@a; off@b off@w on@a dead@a return dead@a; kill@a reboot link-down; repair blip@w split@a; repair return advice",
 		"boots-late": "tag=none witness=outside dhcp told evpn: start; freeze vlan@a; stop start; power-cut; move; repair",
 	} {
 		t.Run(name, func(t *testing.T) { simulate(t, text, nil) })
