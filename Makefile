@@ -185,7 +185,7 @@ unit-concurrent: $(GOTESTSUM) $(PROMTOOL)
 ARM64 = GOARCH=arm64 $(GO) test -vet= -timeout 60m -exec qemu-aarch64
 arm64:
 	$(ARM64) ./internal/machine/jit/native
-	$(ARM64) -skip 'TestViews/NewAnonymous|TestAnonymousName' ./internal/host/codemem # which this QEMU can't map twice
+	$(ARM64) -skip 'TestViews/NewAnonymous|TestAnonymousName|TestRelease' ./internal/host/codemem # this QEMU can't map such memory twice, and ignores MADV_REMOVE
 	TANDEM_TIER=short $(ARM64) -run 'Lockstep[^D]|Translated' ./internal/machine ./internal/machine/riscv/oracle
 	for guest in riscv64 amd64; do \
 		rm -rf bin/logs && mkdir -p bin/logs; \
