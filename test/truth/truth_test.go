@@ -83,6 +83,7 @@ func TestRareFaults(t *testing.T) {
 		"unknown":    "port: start; service; stop start",
 		"repaired":   "tag=card dhcp deaf told evpn: address start; vlan@b; repair",
 		"old-record": "tag=none witness=inside told automatic: start; off@a; off@b off@w on@a dead@a return dead@a; kill@a reboot link-down; repair blip@w split@a; repair return advice",
+		"both-alone": "tag=none witness=inside told: start; off@a; off@w off@b on@a dead@a; off@a on@b dead@b; return; advice",
 		"boots-late": "tag=none witness=outside dhcp told evpn: start; freeze vlan@a; stop start; power-cut; move; repair",
 	} {
 		t.Run(name, func(t *testing.T) { simulate(t, text, nil) })

@@ -184,11 +184,16 @@ func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 	}
 	best := BestStaleHost(s, v, UpHosts(s, slices.Sorted(maps.Keys(s.Servers()))))
 	isUp := func(host string) bool { _, up := s.Alive[host]; return up }
+	distrusted := len(s.Storage[best].VMs[v.Name].Distrusted) > 0
+	isRival := func(h client.Node) bool { return h.Name != best && s.IsForeign(v, h.Name) && s.MayBeNewer(v, h.Name) }
 	switch newest := newestCopy(s, v); {
 	case len(hosts) > 0:
 	case newest != "" && s.AllReturned(v, isUp):
 		return fmt.Sprintf("%s has the newest copy of its disks, from a time that the cluster's records lack: continue from that copy with 'tandem start %s --from-stale %[1]s'", newest, v.Name)
-	case len(s.Storage[best].VMs[v.Name].Distrusted) > 0 && s.AllReturned(v, func(string) bool { return true }):
+	case distrusted && s.AllReturned(v, isUp) && slices.ContainsFunc(s.Nodes, isRival):
+		return fmt.Sprintf("two servers have each continued alone, so no copy is known to be current. The one on %s was written last: "+
+			"continue from that copy with 'tandem start %s --from-stale %[1]s'. A copy with other writes is then set aside", best, v.Name)
+	case distrusted && s.AllReturned(v, func(string) bool { return true }):
 		text, remedy = "a server that was declared dead may have a newer copy of its disks", "bring all servers back"
 	}
 	if best == "" {
