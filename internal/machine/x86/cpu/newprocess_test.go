@@ -281,6 +281,11 @@ func TestLongRunKeepsMappedKernel(t *testing.T) {
 	if p.run(500_000); k.busy <= kernelMaxBusy || !k.on {
 		t.Errorf("after a run with costs of %d, the kernel is mapped: %v", k.busy, k.on)
 	}
+	// The credit would outlast the faults of one run, so they are counted too.
+	prices := p.b.sys.engine.direct.Prices()
+	if faults := (k.busy - kernelMaxBusy - kernelTouchCost - prices.Map) / prices.Fault; faults > 10 {
+		t.Errorf("the run has faulted %d times", faults)
+	}
 }
 
 // slowMMU uses up a run's time with one mapping.
