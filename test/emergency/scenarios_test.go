@@ -21,6 +21,7 @@ func TestOneCommand(t *testing.T) {
 	playAll(t, map[string]string{
 		"it has no vote":            "reboot b; 5s; off b; 3s; off a; on b; rescue b; serving b; reunite; set-aside 1 0",
 		"it is in maintenance":      "evacuate a b; 30s; off a; rescue b; serving b; reunite",
+		"its maintenance is ended":  "evacuate a b; 30s; in-maintenance b true; off a; 15s; dead b a; in-maintenance b false; 30s; serving b; reunite",
 		"the VM was shut down":      "witness; evacuate b b; 2s; reboot a; off a; 70s; says b not-running; never-told db is down; 20m; told db is down; rescue b; serving b; reunite",
 		"it has missed an order":    "witness; move a b; 10s; paired; off b; 50s; off a; on b; 15s; rescue b; serving b; reunite",
 		"it has an open order":      "witness; move a b; 10s; paired; off b; 8s; off a; on b; 15s; rescue b; serving b; reunite",

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -140,6 +141,13 @@ func (w *world) expect(verb, rest string) (known bool) {
 		w.must(w.machine(first).Ask(func(ctx context.Context, api *client.Client) error {
 			list, err := api.ClusterEvents(ctx)
 			got, rest = fmt.Sprint(list), text
+			return err
+		}))
+	case "in-maintenance":
+		w.must(w.machine(first).Ask(func(ctx context.Context, api *client.Client) error {
+			hosts, err := api.Nodes(ctx)
+			is := slices.ContainsFunc(hosts, func(h client.NodeInfo) bool { return h.Name == first && h.Evacuation != "" })
+			got, rest = fmt.Sprint(is), text
 			return err
 		}))
 	case "saved": // how many cluster backups a server has left

@@ -67,7 +67,7 @@ var ofRecovery = []mutant{
 		"_, _ = mb.recordAlone(ctx, set, &aloneOrder{off: pending.Off, cause: pending.Cause}, pending.forkPlan), mb.forgetPendingFork()",
 		"./test/emergency", "TestPendingForkOutlivesFault", ""},
 	{"recovery: the last server stays in maintenance", "internal/cluster/node/rescue/rescue.go",
-		"needed && isInMaintenance(h)", "needed && false", "./test/emergency", "TestOneCommand/it_is_in_maintenance", ""},
+		"needed && isInMaintenance(h)", "needed && false", "./test/emergency", "TestOneCommand/its_maintenance_is_ended", ""},
 	{"recovery: a copy from another history is judged by its epoch", "internal/cluster/registry/fork.go",
 		"if s.IsForeign(v, host) {", "if false {", "./internal/cluster/registry", "TestCopyFromAnotherHistory", ""},
 	{"recovery: a restored server does not hold the VM that its disks are ahead in", "internal/cluster/split/split.go",

@@ -9,7 +9,7 @@ var ofTies = []mutant{
 	{"ties: a stale disk boots although the epoch is reserved", "internal/cluster/decide.go",
 		"in, want := v.in, v.want", "in, want := v.in, v.want\nin.Reserved = false", "./test/sim/vopr", "TestTies", ""},
 	{"ties: a daemon forgets that a reservation was used", "internal/cluster/node/ties/files.go",
-		"etcd.ValidName(e.Name())", "false", "./test/twoservers", "TestClusterOfTwo", ""},
+		"etcd.ValidName(e.Name())", "false", "./internal/cluster/node/ties", "TestUseSurvivesRestart", ""},
 	{"ties: a reservation can be used while its release is on the way", "internal/cluster/tiebreak/reservations.go",
 		"delete(s.holds, v.Name)", "", "./internal/cluster/tiebreak", "TestUnansweredWrites", ""},
 	{"ties: a backup takes over although its primary was seen to outlive it", "internal/cluster/tiebreak/reservations.go",

@@ -55,6 +55,23 @@ func TestBesideRelease09(t *testing.T) {
 	}
 }
 
+// The next daemon knows of a used reservation from either note alone. A VM without replicated disks has only the one in the
+// state directory, and a restored state directory leaves only the one beside the disks.
+func TestUseSurvivesRestart(t *testing.T) {
+	claim := registry.Claim{Epoch: 3, Owner: "p", Node: "a"}
+	for _, lost := range []string{local.DisksDir, local.TiesDir} {
+		first := newController(t, "a")
+		state := first.Local.State
+		if err := errors.Join(os.MkdirAll(filepath.Join(state, local.DisksDir, "db"), 0o700), first.Load(), first.give("db", claim), os.RemoveAll(filepath.Join(state, lost))); err != nil {
+			t.Fatal(err)
+		}
+		next := NewController(first.Parts)
+		if err := next.Load(); err != nil || len(next.used) != 1 || next.used["db"] != claim {
+			t.Errorf("without %s, the used reservations are %v; %v", lost, next.used, err)
+		}
+	}
+}
+
 // The other server can't bind this one for ever, and no promise is made that the next daemon would not know of.
 func TestRefusedPromises(t *testing.T) {
 	k := newController(t, "a")
