@@ -122,7 +122,7 @@ func (m mutant) hunt() (verdict, error) {
 	case survives:
 		return m.test()
 	case caught:
-		return broken, errors.New("its test also fails without the bug: repair the test")
+		return broken, fmt.Errorf("its test also fails without the bug: repair the test\n%w", err)
 	default:
 		return v, err
 	}
@@ -145,6 +145,8 @@ func (m mutant) test() (verdict, error) {
 	}
 	out, err := generous.execute(m.pkg, test, append([]string{"-test.v=test2json", "-test.failfast", "-test.run", m.run}, strings.Fields(m.args)...)...)
 	switch {
+	case errors.As(err, new(*exec.ExitError)) && m.file == "":
+		return caught, fmt.Errorf("%s%w", out, err) // a rare failure may not come again
 	case errors.As(err, new(*exec.ExitError)):
 		return caught, nil
 	case err != nil:
