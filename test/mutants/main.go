@@ -146,7 +146,8 @@ func (m mutant) test() (verdict, error) {
 	out, err := generous.execute(m.pkg, test, append([]string{"-test.v=test2json", "-test.failfast", "-test.run", m.run}, strings.Fields(m.args)...)...)
 	switch {
 	case errors.As(err, new(*exec.ExitError)) && m.file == "":
-		return caught, fmt.Errorf("%s%w", out, err) // a rare failure may not come again
+		// No bug was planted. The output is kept, without the bytes that mark it up for test2json, because the failure may be rare.
+		return caught, fmt.Errorf("%s%w", strings.NewReplacer("\x16", "", "\x0e", "", "\x0f", "").Replace(string(out)), err)
 	case errors.As(err, new(*exec.ExitError)):
 		return caught, nil
 	case err != nil:
