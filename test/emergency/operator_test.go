@@ -77,8 +77,10 @@ func (w *world) recoverOn(host string, chooseCopy bool) error {
 	m, b := w.machine(host), w.backup
 	w.accepted = true
 	return m.Ask(func(ctx context.Context, api *client.Client) error {
-		if err := api.Leave(ctx); err != nil && w.isMember(ctx, api) {
-			return err
+		if w.isMember(ctx, api) {
+			if err := api.Leave(ctx); err != nil {
+				return err
+			}
 		}
 		for time.Sleep(time.Second); ctx.Err() == nil; time.Sleep(time.Second) {
 			if _, err := api.Init(ctx, client.InitRequest{Name: host, Address: m.Address}); err == nil {

@@ -57,6 +57,7 @@ func TestForks(t *testing.T) {
 	playAll(t, map[string]string{
 		"a recovery":                    lostInMaintenance + "on b; 3s; recover b; 10s; serving b; on a; 60s; twice false; reunite; set-aside 1 0; events a before-rejoin.json",
 		"a recovery is left half done":  lostInMaintenance + "on b; 3s; recover b only; 30s; rescue b; serving b; reunite",
+		"a recovery on a busy server":   lostInMaintenance + "on b; 3s; busy b; recover b; 10s; serving b; reunite",
 		"a recovery with a witness":     "witness; " + lostInMaintenance + "off w; on b; 3s; recover b; 10s; reunite; twice false; set-aside 1 0",
 		"a backup is recovered twice":   "backup b; off a; off b; on b; 3s; recover b; 10s; reunite; off a; off b; on b; 3s; recover b; 10s; reunite; serving b; twice false",
 		"the recovered one is still up": "backup b; off a; off b; on b; 3s; recover b; 10s; reunite; evacuate a b; 30s; refused recover b: still has the old cluster; serving a",

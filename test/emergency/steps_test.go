@@ -44,6 +44,8 @@ func (w *world) strike(verb, name string) (known bool) {
 	case "cut", "connect":
 		w.machine(name).Cut(verb == "cut")
 		w.rejoined = time.Now()
+	case "busy":
+		w.machine(name).Busy.Store(true)
 	case "lan":
 		w.lan = name == "on"
 	case "misled":

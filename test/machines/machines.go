@@ -73,11 +73,12 @@ type Machine struct {
 	Name, Address string
 	Witness       bool
 	Off           bool
-	DeadBMC       bool       // its fence device does not answer
-	Device        Device     // how that behaves otherwise
-	Fenced        int        // how often that has switched it off
-	Replicas      []*Replica // that run
-	Stalled       time.Time  // until when they stand still
+	DeadBMC       bool        // its fence device does not answer
+	Device        Device      // how that behaves otherwise
+	Fenced        int         // how often that has switched it off
+	Replicas      []*Replica  // that run
+	Stalled       time.Time   // until when they stand still
+	Busy          atomic.Bool // its daemon waits for a CPU before each write to its socket
 
 	cluster *Cluster
 	daemon  *daemon // the last one

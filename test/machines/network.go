@@ -87,6 +87,9 @@ func (e endpoint) DialContext(ctx context.Context, network, address string) (net
 	}
 	near, far := net.Pipe()
 	ours, theirs := e.attach(near, l.machine), l.attach(far, e.machine)
+	if network == "unix" && l.machine.Busy.Load() {
+		theirs.delay = Tick
+	}
 	select {
 	case l.accepted <- theirs:
 		return ours, nil
@@ -101,6 +104,7 @@ type conn struct {
 	open  context.Context
 	close context.CancelFunc
 	queue chan []byte
+	delay time.Duration // before each write
 }
 
 func (e endpoint) attach(pipe net.Conn, to *Machine) *conn {
@@ -146,6 +150,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 }
 
 func (c *conn) Write(b []byte) (int, error) {
+	time.Sleep(c.delay)
 	if c.open.Err() != nil {
 		return 0, net.ErrClosed
 	}

@@ -178,7 +178,7 @@ func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
 		return nil, err
 	}
 	n.local.Go(func() { _ = local.Serve(ln) })
-	return func() { local.Close(); remote.Close() }, nil
+	return func() { n.finishAnswers(local, remote); local.Close(); remote.Close() }, nil
 }
 
 // metricsHandler answers with the metrics that the caller may see, as Prometheus reads them.

@@ -48,9 +48,9 @@ const maxClients = 256
 
 // ServeRemote serves the API and the dashboard over TLS, if an address was given. Until
 // this host is in a cluster nobody gets further than the handshake.
-func (gt *Gate) ServeRemote(ctx context.Context, h http.Handler) (io.Closer, error) {
+func (gt *Gate) ServeRemote(ctx context.Context, h http.Handler) (*http.Server, error) {
 	if gt.local.API == "" {
-		return io.NopCloser(nil), nil
+		return &http.Server{}, nil // it serves nothing
 	}
 	if (gt.local.APICert == "") != (gt.local.APIKey == "") {
 		return nil, errors.New("--api-cert and --api-key belong together: give both or neither")
