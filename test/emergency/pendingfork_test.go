@@ -36,3 +36,13 @@ func TestPendingForkOutlivesFault(t *testing.T) {
 		})
 	}
 }
+
+// A fault that ends the daemon during cluster dead is still told to the operator.
+func TestDeadTellsItsFailure(t *testing.T) {
+	simulate(t, false, func(w *world) {
+		w.play("off a; 30s; busy b")
+		w.must(os.MkdirAll(w.machine("b").StatePath(local.EtcdDir, "fork.json", "obstacle"), 0o700)) // as if the drive were full
+		w.mayExit.Store(true)
+		w.play("refused dead b a: fork.json")
+	})
+}

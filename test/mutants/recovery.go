@@ -82,6 +82,6 @@ var ofRecovery = []mutant{
 		"return justLost(nil, silent)\n\tcase len(seen) > 0:", "return justLost(nil, silent)\n\tcase len(seen) > 9:", "./test/emergency", "TestAdvice/the_cable", ""},
 	{"recovery: the backup's server takes over the records to start a VM", "internal/cluster/node/member/lastserver.go",
 		"s.Claims[vm].Node == self && ", "", "./test/emergency", "TestAdvice/not_on_the_backup", ""},
-	{"recovery: a host that leaves closes its socket before it has answered", "internal/cluster/node/leave.go",
-		"_ = s.Shutdown(ctx)", "_, _ = s, ctx", "./test/emergency", "TestForks/a_recovery_on_a_busy_server", ""},
+	{"recovery: a host that leaves closes its socket before it has answered", "internal/cluster/node/node.go",
+		"n.leaving.Load() || ctx.Err() == nil", "ctx.Err() == nil", "./test/emergency", "TestForks/a_recovery_on_a_busy_server", ""},
 }

@@ -164,21 +164,31 @@ func (n *Node) apiServer() *api.Server {
 }
 
 // serveAPI opens the socket, in place of one that a daemon before us left, and the
-// address for others, if one was given.
-func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
+// address for others, if one was given. If answer is true, end first lets the open requests have their answers.
+func (n *Node) serveAPI(ctx context.Context) (end func(answer bool), err error) {
 	s := n.apiServer()
 	ln, err := n.local.System.Listen("unix", filepath.Join(n.local.Run, client.Socket))
 	if err != nil {
 		return nil, err
 	}
-	local := &http.Server{Handler: s.Local(), ConnContext: api.WithPeer, ReadHeaderTimeout: 5 * time.Second}
-	remote, err := n.gate.ServeRemote(ctx, s.Remote())
+	ending, endReads := context.WithCancel(context.Background())
+	local := &http.Server{Handler: readsUntil(ending, s.Local()), ConnContext: api.WithPeer, ReadHeaderTimeout: 5 * time.Second}
+	remote, err := n.gate.ServeRemote(ctx, readsUntil(ending, s.Remote()))
 	if err != nil {
+		endReads()
 		ln.Close()
 		return nil, err
 	}
 	n.local.Go(func() { _ = local.Serve(ln) })
-	return func() { n.finishAnswers(local, remote); local.Close(); remote.Close() }, nil
+	return func(answer bool) {
+		defer endReads()
+		if answer {
+			endReads()
+			finishAnswers(local, remote)
+		}
+		local.Close()
+		remote.Close()
+	}, nil
 }
 
 // metricsHandler answers with the metrics that the caller may see, as Prometheus reads them.

@@ -4,10 +4,7 @@ package node
 
 import (
 	"context"
-	"net/http"
 	"path/filepath"
-	"sync"
-	"time"
 
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
@@ -49,22 +46,4 @@ func (n *Node) leave(ctx context.Context) (struct{}, error) {
 		context.AfterFunc(ctx, n.restart) // when the handler has returned
 	}
 	return struct{}{}, nil
-}
-
-// answerTime is how long a host that leaves waits for open requests. Streams never end, so they use it up.
-const answerTime = 2 * time.Second
-
-// finishAnswers lets the servers of a host that leaves send their last answers. Package http ends a request's context before
-// it sends the answer, so the answer to the request that has ended this run may still be in its buffer.
-func (n *Node) finishAnswers(servers ...*http.Server) {
-	if !n.leaving.Load() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), answerTime)
-	defer cancel()
-	var all sync.WaitGroup
-	for _, s := range servers {
-		all.Go(func() { _ = s.Shutdown(ctx) }) // the caller closes what remains
-	}
-	all.Wait()
 }

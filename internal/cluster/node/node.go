@@ -255,7 +255,11 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = n.trail.Save(ctx) }() // the log has the last entries in any case
-	defer endAPI()
+	defer func() {
+		byItself := n.leaving.Load() || ctx.Err() == nil // A request may have ended this run, and its answer says what has happened.
+		cancel()
+		endAPI(byItself)
+	}()
 	n.local.StartWork(ctx)
 	n.local.Go(func() { n.evidence.Reflect(ctx) })
 	metrics, err := n.serveMetrics(ctx)
