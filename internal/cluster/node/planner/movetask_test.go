@@ -46,6 +46,15 @@ func TestCrashWhileAcceptingMove(t *testing.T) {
 			if moves := v.Move != nil && !v.Move.Ended(); moves != stored || task.Over() == stored {
 				t.Errorf("the order is %+v, and the task is %s: %s", v.Move, task.State, task.Error)
 			}
+			if !stored {
+				return
+			}
+			if record := s.Tasks[0]; record.Doing != w.Phases()[0].Doing {
+				t.Errorf("the move goes on, and its record says %q", record.Doing)
+			}
+			if _, err := h.Runner.Cancel(h.Admin, "t"); err != nil {
+				t.Errorf("nothing has moved yet, but the task can't be cancelled: %v", err)
+			}
 		})
 	}
 }

@@ -151,14 +151,20 @@ func (r *Run) undo(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, ErrTooLate) && !r.Task().Committed:
-		return r.save(ctx, func(t *registry.Task) {
-			t.State, t.Error, t.Committed, t.Step = client.TaskRunning, "", true, cmp.Or(t.Step, r.work.Phases()[0].Name)
-		})
+		return r.save(ctx, r.goOn)
 	case err != nil:
 		r.Warn("the task was not undone completely: %v", err)
 	}
 	r.breakpoint(ctx, "after-undo")
 	return r.end(ctx, r.Task().Outcome)
+}
+
+// goOn puts a task that can't be undone back to work. One that was only interrupted while it was accepted can still be cancelled.
+func (r *Run) goOn(t *registry.Task) {
+	phases := r.work.Phases()
+	p := phases[max(0, slices.IndexFunc(phases, func(p Phase) bool { return p.Name == t.Step }))]
+	t.Committed = p.Commits || t.Step != "" || t.CancelledBy != ""
+	t.State, t.Error, t.Step, t.Phase, t.Doing = client.TaskRunning, "", cmp.Or(t.Step, p.Name), p.Name, clip(p.Doing)
 }
 
 // Explain replaces the error of a task that is being undone, to add what has become of its VM.
