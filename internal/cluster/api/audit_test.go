@@ -31,6 +31,8 @@ func TestAudit(t *testing.T) {
 		{admin + "x", "GET /v1/session", "", "refusal by anonymous: GET /v1/session: 401"},
 		{view, "POST /v1/make", `{"name":"db"}`, "refusal by token view: POST /v1/make: 403"},
 		{admin, "POST /v1/change", `{"y":1234}`, "refusal by token admin: POST /v1/change y=*: 400"},
+		{admin, "POST /v1/make", `{"force":true,"FORCE":null}`, "refusal by token admin: POST /v1/make: 400"},
+		{admin, "POST /v1/make", `{"from_ſtale":true,"spec":{"a":1,"A":2}} and more`, "change by token admin: POST /v1/make from_stale=true spec=*: 200"},
 		{admin, "DELETE /v1/" + admin, "", "refusal by token admin: DELETE /v1/tandem-api." + id + ": 404"},
 		{"", "POST /v1/session", `{"token":"` + view + `"}`, "login by token view: POST /v1/session: 200"},
 		{"", "POST /v1/session", `{"token":"wrong"}`, "refusal by anonymous: POST /v1/session: 401"},

@@ -516,6 +516,7 @@ paths:
     post:
       tags: [cluster]
       summary: Make this host forget its cluster, and keep its disks and snapshots
+      description: The answer means that the order is stored. The daemon then closes its connections and starts afresh. The host has left when /v1/info on its socket has no name.
       x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}

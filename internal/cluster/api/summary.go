@@ -3,6 +3,7 @@
 package api
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -28,7 +29,7 @@ func summarize(r *http.Request, body []byte) (text, vm string) {
 	case http.MethodPatch:
 		query = nil
 	}
-	_ = json.Unmarshal(body, &arguments) // the route refuses a body that is not JSON
+	_ = json.NewDecoder(bytes.NewReader(body)).Decode(&arguments) // as Read does, which refuses a body that is not JSON
 	text = fmt.Sprintf("%.10s %.160s", r.Method, r.URL.EscapedPath())
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		text = withArgument(text, name, queryValue(query.Get(name)))
@@ -46,6 +47,28 @@ func summarize(r *http.Request, body []byte) (text, vm string) {
 		vm = ""
 	}
 	return tokenSecret.ReplaceAllString(text, "$1"), tokenSecret.ReplaceAllString(vm, "$1")
+}
+
+// foldCase gives one spelling to all the names that package json takes for the same field, including those with letters such as ſ.
+func foldCase(name string) string { return strings.ToLower(strings.ToUpper(name)) }
+
+// repeatedField returns a field that a JSON object has twice, or "". A route and its summary could read such a body differently.
+func repeatedField(body []byte) string {
+	d := json.NewDecoder(bytes.NewReader(body))
+	if first, _ := d.Token(); first != json.Delim('{') {
+		return ""
+	}
+	for seen := map[string]bool{}; ; {
+		key, _ := d.Token() // Read reports bad JSON.
+		name, isName := key.(string)
+		if name = foldCase(name); !isName || seen[name] {
+			return name
+		}
+		seen[name] = true
+		if d.Decode(new(json.RawMessage)) != nil {
+			return ""
+		}
+	}
 }
 
 // querySwitch is a value with which a query turns something on or off. It is shown like a bool.
@@ -74,11 +97,11 @@ var plainWord = regexp.MustCompile(`^[\w./:+@-]{1,64}$`)
 // withArgument adds an argument to a summary that has room for it.
 func withArgument(text, name string, value any) string {
 	const maxSummary = 400
+	name = foldCase(name)
 	isEmpty := value == nil || value == "" || value == 0.0
 	if len(text) >= maxSummary || isEmpty || !plainWord.MatchString(name) {
 		return text
 	}
-	name = strings.ToLower(name)
 	shown, isShown := fmt.Sprint(value), slices.Contains(shownArguments, name)
 	switch v := value.(type) {
 	case bool, querySwitch:
