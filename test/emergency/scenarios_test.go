@@ -112,6 +112,17 @@ func TestAdvice(t *testing.T) {
 	})
 }
 
+// Each server has continued alone in turn. When all are back, the status offers both copies, because their clocks may differ.
+func TestBothAlone(t *testing.T) {
+	const before = "witness; move a b; 10s; paired; off a; 20s; rescue b; 20s; off w; off b; 1s; "
+	const after = "on a; 30s; confirm a b; confirm a w; 30s; off a; on b; 30s; confirm b a; confirm b w; 30s; on a; on w; 2m; " +
+		"never-says b bring all; says b last write was on a at; says b and on b at; "
+	playAll(t, map[string]string{
+		"the clocks agree": before + after + "says b --from-stale b; reunite",
+		"a clock is ahead": before + "clock-was-ahead a; " + after + "reunite",
+	})
+}
+
 // A restored only voter has booted the VM, and its log has grown past the other server's. Its primary still ends when they meet.
 func TestRestoredVoterOutruns(t *testing.T) {
 	const restored = "evacuate b a; 30s; save b; restore b a; paired; evacuate a b; 10s; off a; off b; put-back b; accept; on b; 40s; "

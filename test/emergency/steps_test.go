@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -58,6 +59,10 @@ func (w *world) strike(verb, name string) (known bool) {
 		w.restores[name]()
 	case "lose-log":
 		w.must(os.RemoveAll(w.machine(name).StatePath(local.EtcdDir)))
+	case "clock-was-ahead": // when it wrote its disks
+		w.must(filepath.WalkDir(w.machine(name).StatePath(local.DisksDir), func(path string, _ fs.DirEntry, _ error) error {
+			return os.Chtimes(path, time.Time{}, time.Now().Add(2*time.Minute))
+		}))
 	case "lose-key":
 		w.must(os.Remove(w.machine(name).StatePath("machine.json")))
 	case "reinstall": // all but its disks

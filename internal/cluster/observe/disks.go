@@ -185,14 +185,14 @@ func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 	best := BestStaleHost(s, v, UpHosts(s, slices.Sorted(maps.Keys(s.Servers()))))
 	isUp := func(host string) bool { _, up := s.Alive[host]; return up }
 	distrusted := len(s.Storage[best].VMs[v.Name].Distrusted) > 0
-	isRival := func(h client.Node) bool { return h.Name != best && s.IsForeign(v, h.Name) && s.MayBeNewer(v, h.Name) }
+	isRival := func(h client.Node) bool { return s.IsForeign(v, h.Name) && s.MayBeNewer(v, h.Name) }
 	switch newest := newestCopy(s, v); {
 	case len(hosts) > 0:
 	case newest != "" && s.AllReturned(v, isUp):
 		return fmt.Sprintf("%s has the newest copy of its disks, from a time that the cluster's records lack: continue from that copy with 'tandem start %s --from-stale %[1]s'", newest, v.Name)
 	case distrusted && s.AllReturned(v, isUp) && slices.ContainsFunc(s.Nodes, isRival):
-		return fmt.Sprintf("two servers have each continued alone, so no copy is known to be current. The one on %s was written last: "+
-			"continue from that copy with 'tandem start %s --from-stale %[1]s'. A copy with other writes is then set aside", best, v.Name)
+		return fmt.Sprintf("two servers have each continued alone, so no copy is known to be current. By each server's own clock, the last write was %s: "+
+			"choose a copy, for example with 'tandem start %s --from-stale %s'. A copy with other writes is then set aside", lastWrites(s, v), v.Name, best)
 	case distrusted && s.AllReturned(v, func(string) bool { return true }):
 		text, remedy = "a server that was declared dead may have a newer copy of its disks", "bring all servers back"
 	}
@@ -201,6 +201,17 @@ func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 	}
 	return fmt.Sprintf("%s: %s, or accept the loss of all writes after %s with 'tandem start %s --from-stale %s'",
 		text, remedy, WrittenAt(s.Storage[best].VMs[v.Name].Written), v.Name, best)
+}
+
+// lastWrites says when each server's copy of a VM's disks was last written.
+func lastWrites(s *registry.Snapshot, v client.VM) string {
+	var list []string
+	for _, h := range s.Nodes {
+		if files := s.Storage[h.Name].VMs[v.Name]; files.HasAll(specs.ReplicatedDisks(v.Spec)) {
+			list = append(list, "on "+h.Name+" at "+WrittenAt(files.Written))
+		}
+	}
+	return strings.Join(list, " and ")
 }
 
 // BestStaleHost returns the host whose copy of a VM's disks loses least, or "" if none of the hosts has a copy. A complete copy
