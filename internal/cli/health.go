@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -82,7 +83,7 @@ func componentState(c client.Component) string {
 // healthSummary is the HEALTH column of tandem list: what has failed, and the machines that the
 // VM cannot do without.
 func healthSummary(v client.VMInfo) string {
-	var failed, consequences, machines []string
+	var failed, machines []string
 	known := false
 	for _, c := range v.DiskCopies {
 		if c.State == client.DiskSynchronizing {
@@ -94,12 +95,10 @@ func healthSummary(v client.VMInfo) string {
 	}
 	for _, c := range v.Health {
 		known = known || c.State != client.Unknown
-		switch oneCopy := c.Kind == client.KindDisk && c.State == client.Degraded && len(v.DiskCopies) > 0; {
-		case !c.Failed() || oneCopy:
-		case c.Cause == "":
+		oneCopy := c.Kind == client.KindDisk && c.State == client.Degraded && len(v.DiskCopies) > 0
+		explained := slices.ContainsFunc(v.Health, func(cause client.Component) bool { return cause.Failed() && cause.Subject() == c.Cause })
+		if c.Failed() && !oneCopy && !explained {
 			failed = append(failed, c.Subject()+" "+c.State)
-		default:
-			consequences = append(consequences, c.Subject()+" "+c.State)
 		}
 	}
 	for _, p := range v.SinglePoints {
@@ -111,8 +110,6 @@ func healthSummary(v client.VMInfo) string {
 	switch {
 	case len(failed) > 0:
 		return strings.Join(failed, ", ")
-	case len(consequences) > 0: // their cause is not among the VM's components
-		return strings.Join(consequences, ", ")
 	case known:
 		return "ok"
 	}

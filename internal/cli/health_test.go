@@ -42,4 +42,8 @@ func TestHealthOfConsequences(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
+	v := client.VMInfo{Health: []client.Component{disk}, SinglePoints: []client.SinglePoint{{Machine: "c"}}}
+	if got := healthSummary(v); got != "disk db/0 down, depends on c" {
+		t.Errorf("beside a single point of failure, the list says %q", got)
+	}
 }
