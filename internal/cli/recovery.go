@@ -107,7 +107,9 @@ func printDead(w io.Writer, a *asks, q client.DeadRequest, answer client.Rescue)
 		switch {
 		case q.DryRun:
 			printForecasts(w, answer.VMs)
-			if len(answer.VMs) == 0 {
+			if !answer.Quorum {
+				fmt.Fprintln(w, "This host has no quorum, so it does not know of VMs that were created or started while it was away.")
+			} else if len(answer.VMs) == 0 {
 				fmt.Fprintln(w, "No VM that should run would be affected.")
 			}
 			if len(rest) > 0 {
@@ -162,7 +164,8 @@ func clusterLeave() *cobra.Command {
 	c := asking("leave", "Make this host forget its cluster, so that it can join again", 0, 0, "no arguments",
 		func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
 			if !yes {
-				return errors.New("this host would give up its vote and its certificates, and keep its disks and snapshots: add --yes to do that")
+				return errors.New("this host would give up its vote and its certificates, and keep its disks and snapshots. " +
+					"Remove it on another host first, or that one may lose its quorum. Then add --yes")
 			}
 			daemon := a.client()
 			if err := daemon.Leave(ctx); err != nil {
@@ -173,11 +176,12 @@ func clusterLeave() *cobra.Command {
 					return nil
 				}
 			}
-			return errors.New("the daemon has not left the cluster yet: restart it")
+			return errors.New("this host has not left the cluster yet, and does so when its daemon next starts: read the daemon's log, and restart it")
 		})
 	c.Long = "The command needs no quorum, and changes only this host. Its disks and snapshots stay, and its\n" +
-		"membership is moved to the directory 'left' in its state directory. Run 'tandem cluster remove NODE'\n" +
-		"on another host before this one joins again under the same name."
+		"membership is moved to the directory 'left' in its state directory. That replaces an earlier membership there.\n\n" +
+		"The other hosts are not told, and count this one as a lost voter. So first stop this host's daemon, run\n" +
+		"'tandem cluster remove NODE' on another host, and start the daemon again."
 	c.Flags().BoolVar(&yes, "yes", false, "confirm that this host leaves")
 	return c
 }

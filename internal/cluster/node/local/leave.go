@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"tandem/internal/base/atomicfile"
 )
@@ -32,10 +33,18 @@ const (
 
 // FinishLeaving sets the membership aside if an operator has asked for that. A crash only delays it.
 func (lh *Host) FinishLeaving() error {
-	state := lh.State
-	if _, err := os.Stat(filepath.Join(state, LeavingFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(lh.State, LeavingFile)); err != nil {
 		return nil
 	}
+	if err := lh.setMembershipAside(); err != nil {
+		cause, _, _ := strings.Cut(err.Error(), "\n")
+		return fmt.Errorf("this host can't finish leaving its cluster: %s; repair that, and the next start of the daemon finishes it", cause)
+	}
+	return nil
+}
+
+func (lh *Host) setMembershipAside() error {
+	state := lh.State
 	if err := os.MkdirAll(filepath.Join(state, leftDir), 0o700); err != nil {
 		return err
 	}
@@ -45,7 +54,7 @@ func (lh *Host) FinishLeaving() error {
 			continue
 		}
 		if err := errors.Join(os.RemoveAll(to), os.Rename(from, to), atomicfile.SyncDir(filepath.Dir(from))); err != nil {
-			return fmt.Errorf("leave the cluster: %w", err)
+			return err
 		}
 	}
 	lh.Log.Info("this host has left its cluster", "kept", filepath.Join(state, leftDir))
