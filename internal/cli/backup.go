@@ -88,7 +88,8 @@ func clusterRecover() *cobra.Command {
 		})
 	c.Long = "Recreates the VMs of a cluster whose hosts were lost. Run it in a new cluster that can\n" +
 		"reach the old disks; hosts join that cluster in the usual way. A VM that already exists only gets\n" +
-		"the schedules and outages that it lacks, and one whose disk the old cluster still uses is refused.\n\n" +
+		"the schedules and outages that it lacks, and one whose disk the old cluster still uses is refused.\n" +
+		"A token that was revoked after the backup comes back, each time that you run the command: revoke it again.\n\n" +
 		"A store notices within 10 seconds that a host is lost. With --force the store disconnects the old\n" +
 		"cluster's VMs immediately: a VM that is still running loses its disks, as in a power cut."
 	r.addFlags(c.Flags())
@@ -145,7 +146,12 @@ func restore(ctx context.Context, w, warnings io.Writer, a *asks, how recovery) 
 			restoreBeside(ctx, daemon, b, now, note)
 		}
 	}
+	tokens, _ := daemon.Tokens(ctx) // Without the list, each token is restored.
 	for _, t := range b.Tokens {
+		if slices.ContainsFunc(tokens, func(o client.Token) bool { return o.ID == t.ID }) {
+			list = append(list, restored{Kind: "token", Name: t.Name, Kept: true})
+			continue
+		}
 		note("token", t.Name, daemon.Restore(ctx, client.RestoreRequest{Cluster: b.Cluster, Token: &t}))
 	}
 	return printRestored(w, a, append(list, restoreSecrets(ctx, daemon, b, secrets)...))

@@ -28,6 +28,7 @@ func TestBackupOfSecrets(t *testing.T) {
 	l.Ask("a", "create", "db", "--firmware", l.Path("firmware"), "--memory", "32M", "--archive", "offsite")
 	l.Ask("a", "notify", "add", "hook", "--webhook", webhook)
 	l.Must(client.NewClient(l.Path("a", "run")).SetSecret(t.Context(), "db", client.SecretRequest{Name: "login", Value: checkPassword}))
+	l.Ask("a", "cluster", "token", "create", "monitor", "--role", "view")
 
 	file, key, otherKey := l.Path("backup"), l.Path("key"), l.Path("other-key")
 	l.Ask("a", "cluster", "backup", file, "--key-file", otherKey)
@@ -41,7 +42,7 @@ func TestBackupOfSecrets(t *testing.T) {
 	if said := l.Ask("b", "cluster", "recover", "--from", file); strings.Count(said, "still missing") != 3 {
 		t.Errorf("without the key:\n%s", said)
 	}
-	if said := l.Ask("b", "cluster", "recover", "--from", file, "--key-file", key); strings.Count(said, "restored") != 3 {
+	if said := l.Ask("b", "cluster", "recover", "--from", file, "--key-file", key); strings.Count(said, "restored") != 3 { // The token is there already.
 		t.Errorf("with the key:\n%s", said)
 	}
 	if was, is := secretsOf(l, "a"), secretsOf(l, "b"); was != is || !strings.Contains(is, checkPassword) {
