@@ -112,9 +112,6 @@ func (s *Server) handler(r Route) http.HandlerFunc {
 	}
 	if r.Serve == nil {
 		do = Answer(func(q *http.Request) (any, error) {
-			if name := repeatedField(Body(q)); name != "" {
-				return nil, Failf(http.StatusBadRequest, "the request body has the field %.64q twice: give it once", name)
-			}
 			err := r.admit(q)
 			if done, ok := errors.AsType[DoneError](err); ok {
 				return r.narrow(q, done.Answer), nil

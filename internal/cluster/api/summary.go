@@ -21,7 +21,6 @@ var tokenSecret = regexp.MustCompile(`(` + regexp.QuoteMeta(tokenPrefix) + `\w*)
 
 // summarize describes a request in one bounded line without secrets, and names the VM that it concerns.
 func summarize(r *http.Request, body []byte) (text, vm string) {
-	var arguments map[string]any
 	query := r.URL.Query()
 	switch r.Method { // An argument that the route ignores must not look as if it had counted.
 	case http.MethodGet, http.MethodDelete:
@@ -29,14 +28,14 @@ func summarize(r *http.Request, body []byte) (text, vm string) {
 	case http.MethodPatch:
 		query = nil
 	}
-	_ = json.NewDecoder(bytes.NewReader(body)).Decode(&arguments) // as Read does, which refuses a body that is not JSON
+	arguments := bodyArguments(body)
 	text = fmt.Sprintf("%.10s %.160s", r.Method, r.URL.EscapedPath())
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		text = withArgument(text, name, queryValue(query.Get(name)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(arguments)) {
 		text = withArgument(text, name, arguments[name])
-		if r.URL.Path == "/v1/vms" && strings.EqualFold(name, "name") {
+		if r.URL.Path == "/v1/vms" && name == "name" {
 			vm, _ = arguments[name].(string)
 		}
 	}
@@ -52,23 +51,30 @@ func summarize(r *http.Request, body []byte) (text, vm string) {
 // foldCase gives one spelling to all the names that package json takes for the same field, including those with letters such as ſ.
 func foldCase(name string) string { return strings.ToLower(strings.ToUpper(name)) }
 
-// repeatedField returns a field that a JSON object has twice, or "". A route and its summary could read such a body differently.
-func repeatedField(body []byte) string {
+// bodyArguments reads the fields of a body as Read does, so that a request can't hide an argument from the audit trail.
+// Text after the object is ignored. If a field is repeated, the last value counts, but null changes nothing and objects add up.
+func bodyArguments(body []byte) map[string]any {
+	arguments := map[string]any{}
 	d := json.NewDecoder(bytes.NewReader(body))
 	if first, _ := d.Token(); first != json.Delim('{') {
-		return ""
+		return nil
 	}
-	for seen := map[string]bool{}; ; {
-		key, _ := d.Token() // Read reports bad JSON.
+	for d.More() {
+		key, _ := d.Token()
 		name, isName := key.(string)
-		if name = foldCase(name); !isName || seen[name] {
-			return name
+		var value any
+		if !isName || d.Decode(&value) != nil {
+			return nil // Read refuses this body.
 		}
-		seen[name] = true
-		if d.Decode(new(json.RawMessage)) != nil {
-			return ""
+		name = foldCase(name)
+		earlier, wasObject := arguments[name].(map[string]any)
+		if fields, isObject := value.(map[string]any); isObject && wasObject {
+			maps.Copy(earlier, fields)
+		} else if value != nil {
+			arguments[name] = value
 		}
 	}
+	return arguments
 }
 
 // querySwitch is a value with which a query turns something on or off. It is shown like a bool.
