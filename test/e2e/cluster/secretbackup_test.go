@@ -28,7 +28,7 @@ func TestBackupOfSecrets(t *testing.T) {
 	l.Ask("a", "create", "db", "--firmware", l.Path("firmware"), "--memory", "32M", "--archive", "offsite")
 	l.Ask("a", "notify", "add", "hook", "--webhook", webhook)
 	l.Must(client.NewClient(l.Path("a", "run")).SetSecret(t.Context(), "db", client.SecretRequest{Name: "login", Value: checkPassword}))
-	l.Ask("a", "cluster", "token", "create", "monitor", "--role", "view")
+	l.Ask("a", "cluster", "token", "create", "--name", "monitor", "--role", "view")
 
 	file, key, otherKey := l.Path("backup"), l.Path("key"), l.Path("other-key")
 	l.Ask("a", "cluster", "backup", file, "--key-file", otherKey)
