@@ -34,6 +34,7 @@ func TestAudit(t *testing.T) {
 		{admin, "POST /v1/make", `{"force":true,"force":null}`, "change by token admin: POST /v1/make force=true: 200"},
 		{admin, "POST /v1/make", `{"name":"decoy","NAME":"db"}`, "change by token admin: POST /v1/make name=db: 200"},
 		{admin, "POST /v1/make", `{"settings":{"cdrom":"x"},"settings":{}}`, "change by token admin: POST /v1/make settings=cdrom: 200"},
+		{admin, "POST /v1/make", `{"settings":{"cdrom":1e999},"settings":{"cdrom":"x"},"force":true}`, "change by token admin: POST /v1/make force=true settings=cdrom: 200"},
 		{admin, "POST /v1/make", `{"from_ſtale":true,"spec":{"a":1,"A":2}} and more`, "change by token admin: POST /v1/make from_stale=true spec=*: 200"},
 		{admin, "DELETE /v1/" + admin, "", "refusal by token admin: DELETE /v1/tandem-api." + id + ": 404"},
 		{"", "POST /v1/session", `{"token":"` + view + `"}`, "login by token view: POST /v1/session: 200"},

@@ -5,6 +5,7 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -52,7 +53,7 @@ func summarize(r *http.Request, body []byte) (text, vm string) {
 func foldCase(name string) string { return strings.ToLower(strings.ToUpper(name)) }
 
 // bodyArguments reads the fields of a body as Read does, so that a request can't hide an argument from the audit trail.
-// Text after the object is ignored. If a field is repeated, the last value counts, but null changes nothing and objects add up.
+// Text after the object is ignored. If a field is repeated, the last value counts, objects add up, and null does not hide an earlier value.
 func bodyArguments(body []byte) map[string]any {
 	arguments := map[string]any{}
 	d := json.NewDecoder(bytes.NewReader(body))
@@ -63,7 +64,8 @@ func bodyArguments(body []byte) map[string]any {
 		key, _ := d.Token()
 		name, isName := key.(string)
 		var value any
-		if !isName || d.Decode(&value) != nil {
+		var tooLarge *json.UnmarshalTypeError // Read accepts a number such as 1e999 in a setting. The rest of the value is decoded.
+		if err := d.Decode(&value); !isName || err != nil && !errors.As(err, &tooLarge) {
 			return nil // Read refuses this body.
 		}
 		name = foldCase(name)
