@@ -165,7 +165,7 @@ func clusterLeave() *cobra.Command {
 		func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
 			if !yes {
 				return errors.New("this host would give up its vote and its certificates, and keep its disks and snapshots. " +
-					"Remove it on another host first, or that one may lose its quorum. Then add --yes")
+					"If other hosts stay in the cluster, run 'tandem cluster remove' on one of them first, or they may lose their quorum. Then add --yes")
 			}
 			daemon := a.client()
 			if err := daemon.Leave(ctx); err != nil {
@@ -180,8 +180,8 @@ func clusterLeave() *cobra.Command {
 		})
 	c.Long = "The command needs no quorum, and changes only this host. Its disks and snapshots stay, and its\n" +
 		"membership is moved to the directory 'left' in its state directory. That replaces an earlier membership there.\n\n" +
-		"The other hosts are not told, and count this one as a lost voter. So first stop this host's daemon, run\n" +
-		"'tandem cluster remove NODE' on another host, and start the daemon again."
+		"The other hosts are not told, and count this one as a lost voter. If they stay in the cluster, first stop this\n" +
+		"host's daemon, run 'tandem cluster remove NODE' on one of them, and start the daemon again."
 	c.Flags().BoolVar(&yes, "yes", false, "confirm that this host leaves")
 	return c
 }
