@@ -9,6 +9,7 @@ import (
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/virtio/net"
 )
 
 // Bounds of what a network can bring in one turn.
@@ -58,7 +59,7 @@ func (r *receiver) takeFrames(slot event.DeviceID, n world.Network, now ft.Time)
 		size += len(f.Data)
 	}
 	r.moreFrames = r.moreFrames || len(frames) == maxFramesPerEntry || size >= maxFrameBytes
-	mark, fitted := n.Mark(), r.fit(slot, frames)
+	mark, fitted := n.Mark(), fit(r.m.Offloads(slot), frames)
 	clear(frames)
 	r.arriving = frames
 	for frames = fitted; len(frames) > 0; {
@@ -105,26 +106,27 @@ func (r *receiver) tellLogged() {
 	r.received = append(r.received[:0], r.received[n:]...)
 }
 
-// fit prepares received frames for a driver that did not agree to offloads: it
-// gets whole frames with their checksums. Frames that the log can't carry, and
-// more segments than any driver has room for, are dropped, as networks do.
-func (r *receiver) fit(slot event.DeviceID, frames []event.Frame) []event.Frame {
-	o := r.m.Offloads(slot)
+// fit prepares received frames for the offloads that a driver has agreed to. Without any, it gets whole frames with their
+// checksums. Frames that the log can't carry, and more segments than any driver has room for, are dropped, as networks do.
+func fit(o net.Offloads, frames []event.Frame) []event.Frame {
 	out := make([]event.Frame, 0, len(frames))
 	for _, f := range frames {
 		if len(f.Data) == 0 || !replay.Loggable(f) || len(out) >= maxFitted {
 			continue
 		}
-		big := f.Offload.GSOType&^0x80 != 0
-		tso := f.Offload.GSOType == 1 && o.TSO4 || f.Offload.GSOType == 4 && o.TSO6
-		if (!big || tso) && (o.CSum || f.Offload.Flags&1 == 0) {
+		kind, partial := f.Offload.GSOType, f.Offload.Flags&vswitch.NeedsChecksum != 0
+		large := kind != vswitch.GSONone
+		takesWhole := o.CSum && (kind == vswitch.GSOTCPv4 && o.TSO4 || kind == vswitch.GSOTCPv6 && o.TSO6)
+		switch {
+		case takesWhole && partial, !large && (o.CSum || !partial):
 			out = append(out, f)
-			continue
+		case takesWhole: // The server's card has merged it, and the guest's card would drop it as it is.
+			if f, ok := vswitch.Partial(f); ok {
+				out = append(out, f)
+			}
+		case !large || len(f.Data) <= maxSegments*int(f.Offload.GSOSize):
+			vswitch.Segment(f, func(b []byte) { out = append(out, event.Frame{Data: b}) })
 		}
-		if big && len(f.Data) > maxSegments*int(f.Offload.GSOSize) {
-			continue
-		}
-		vswitch.Segment(f, func(b []byte) { out = append(out, event.Frame{Data: b}) })
 	}
 	return out
 }

@@ -3,6 +3,7 @@
 package vswitch
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"tandem/internal/machine/event"
@@ -33,7 +34,10 @@ const (
 	flagCWR = 0x80
 )
 
-const protocolTCP = 6
+const (
+	protocolTCP   = 6
+	tcpChecksumAt = 16 // the offset of the checksum in the TCP header
+)
 
 // Check reports whether a frame is well formed: its length is that of a frame,
 // and its offload says something that Segment can do. Frames that fail must be
@@ -79,6 +83,22 @@ func Segment(f event.Frame, out func([]byte)) bool {
 			return true
 		}
 	}
+}
+
+// Partial returns a large TCP segment with a partial checksum, which virtio requires of it (Virtio 1.2 §5.1.6.4.1). A card that
+// merges segments itself (LRO) has verified their checksums, and leaves none that is valid for the whole. Partial does not
+// write to the frame's data. It reports false if Check would, or if the frame is not a large segment.
+func Partial(f event.Frame) (event.Frame, bool) {
+	if f.Offload.GSOType == GSONone || !Check(f) {
+		return f, false
+	}
+	h, _ := parseTCP(f)
+	f.Data = bytes.Clone(f.Data)
+	pseudo := h.setIP(f.Data, 0) + protocolTCP + uint64(len(f.Data)-h.tcp)
+	binary.BigEndian.PutUint16(f.Data[h.tcp+tcpChecksumAt:], fold(pseudo))
+	f.Offload.Flags, f.Offload.HdrLen = NeedsChecksum, uint16(h.payload)
+	f.Offload.CsumStart, f.Offload.CsumOffset = uint16(h.tcp), tcpChecksumAt
+	return f, true
 }
 
 // complete fills in a partial checksum: the field holds the sum of the
@@ -178,8 +198,8 @@ func (h tcpFrame) cut(whole []byte, n, from, to int) []byte {
 		tcp[13] &^= flagCWR // RFC 3168 §6.1.2: said once
 	}
 	pseudo := h.setIP(b, n)
-	binary.BigEndian.PutUint16(tcp[16:], 0)
-	binary.BigEndian.PutUint16(tcp[16:], ^fold(sum(tcp, pseudo+protocolTCP+uint64(len(tcp)))))
+	binary.BigEndian.PutUint16(tcp[tcpChecksumAt:], 0)
+	binary.BigEndian.PutUint16(tcp[tcpChecksumAt:], ^fold(sum(tcp, pseudo+protocolTCP+uint64(len(tcp)))))
 	return b
 }
 

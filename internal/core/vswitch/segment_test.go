@@ -130,6 +130,26 @@ func TestSegment(t *testing.T) {
 	}
 }
 
+// A segment that a card has merged becomes what the kernel would have made, and the original stays as it is.
+func TestPartial(t *testing.T) {
+	for _, s := range []spec{{}, {vlan: true, ipOptions: 8, tcpOptions: 12}, {v6: true}, {v6: true, vlan: true, ipOptions: 8}} {
+		s.payload, s.gsoSize = 9001, 1400
+		want, merged := s.build(), s.build()
+		tcp := int(want.Offload.CsumStart)
+		merged.Offload = event.Offload{Flags: 2, GSOType: want.Offload.GSOType, GSOSize: 1400}
+		merged.Data[tcp+16]++
+		original := bytes.Clone(merged.Data)
+		want.Offload.HdrLen = uint16(tcp + 20 + s.tcpOptions)
+		got, ok := Partial(merged)
+		if !ok || got.Offload != want.Offload || !bytes.Equal(got.Data[tcp:], want.Data[tcp:]) || !bytes.Equal(merged.Data, original) {
+			t.Errorf("%+v: got %+v, %v", s, got.Offload, ok)
+		}
+		if !s.v6 && onesSum(got.Data[ipStart(got.Data):tcp]) != 0xffff {
+			t.Errorf("%+v: the checksum of the IP header is wrong", s)
+		}
+	}
+}
+
 func checkSegments(t *testing.T, s spec) {
 	f := s.build()
 	before := bytes.Clone(f.Data)
