@@ -4,7 +4,7 @@
 // action is the only argument, and the parameters are in the environment, which other users can't read.
 //
 // An agent runs as root, and many of resource-agents run whatever a parameter names. So a request can choose only an agent
-// of the table below, with the parameters that are listed there, or a program that root has put into a directory.
+// of the table in standard.go, with the parameters that are listed there, or a program that root has put into a directory.
 //
 // The action stop is never used. The server that would need it may be dead, and a late stop would take the address from
 // the new primary. Each agent of the table takes the address from another server by itself.
@@ -23,41 +23,6 @@ import (
 
 	"tandem/client"
 )
-
-// standard describes an agent of resource-agents 4.12.
-type standard struct {
-	address  string        // the parameter that gets the address
-	suffix   string        // of its value
-	timeout  time.Duration // that its metadata advises for start
-	required []string
-	optional []string // none of them names a program, or a file to write
-}
-
-const standardPrefix = "ocf:heartbeat:"
-
-var standards = map[string]standard{
-	"aliyun-vpc-move-ip": {"address", "", 180 * time.Second, []string{"routing_table"}, []string{"endpoint", "interface", "profile"}},
-	"aws-vpc-move-ip":    {"ip", "", 180 * time.Second, []string{"routing_table"}, []string{"interface", "lookup_type", "profile", "region", "routing_table_role"}},
-	"awsvip":             {"secondary_private_ip", "", 30 * time.Second, nil, []string{"api_delay", "profile"}},
-	// Its default route_name is the same for all addresses, so each VM would delete the route of the other.
-	"gcp-vpc-move-route": {"ip", "", 180 * time.Second, []string{"route_name"}, []string{"interface", "project", "serviceaccount", "vpc_network"}},
-	"gcp-vpc-move-vip":   {"alias_ip", "/32", 300 * time.Second, nil, []string{"alias_range_name", "project", "serviceaccount"}},
-	"ocivip":             {"secondary_private_ip", "", 30 * time.Second, nil, []string{"api_delay", "cidr_netmask"}},
-}
-
-// StandardAgents lists the agents of resource-agents that can be chosen.
-func StandardAgents() (names []string) {
-	for _, name := range slices.Sorted(maps.Keys(standards)) {
-		names = append(names, standardPrefix+name)
-	}
-	return names
-}
-
-func standardOf(agent string) (standard, bool) {
-	name, hasPrefix := strings.CutPrefix(agent, standardPrefix)
-	s, known := standards[name]
-	return s, hasPrefix && known
-}
 
 // DefaultPrograms is the directory in which root installs other agents.
 const DefaultPrograms = "/etc/tandem/address-agents"
@@ -112,8 +77,9 @@ func Check(a client.AddressAgent, servers ...string) error {
 		err = cmp.Or(err, checkValues(a.ServerParameters[server], s.checkParameter))
 	}
 	for _, server := range servers {
-		for _, name := range s.required {
-			if err == nil && parametersOn(a, server)[name] == "" {
+		given := parametersOn(a, server)
+		for _, name := range s.needs(given) {
+			if err == nil && given[name] == "" {
 				err = fmt.Errorf("%s needs the parameter %s on %s: add %[2]s=VALUE", a.Agent, name, server)
 			}
 		}
@@ -148,13 +114,16 @@ func checkSecret(name, value string) error {
 
 // checkParameter allows any name if s is the zero value, which stands for a program.
 func (s standard) checkParameter(name, value string) error {
-	switch allowed := slices.Concat(s.required, s.optional); {
+	f, hasForm := forms[name]
+	switch allowed := slices.Concat(s.required, s.optional, s.later); {
 	case name == s.address:
 		return fmt.Errorf("tandem sets the parameter %s to the VM's address: leave it out", name)
 	case s.address != "" && !slices.Contains(allowed, name):
 		return fmt.Errorf("the parameter %s is not allowed: choose from %s", name, strings.Join(allowed, ", "))
 	case len(value) > maxValue || !plainValue.MatchString(value):
 		return fmt.Errorf("the parameter %s is not valid: give one word of at most %d bytes, without quotes or a leading hyphen", name, maxValue)
+	case hasForm && !f.pattern.MatchString(value) && s.address != "":
+		return fmt.Errorf("the parameter %s is not valid: give %s", name, f.text)
 	}
 	return nil
 }

@@ -30,6 +30,12 @@ func TestCheck(t *testing.T) {
 	}{
 		{client.AddressAgent{Agent: aws, Parameters: values{"profile": "ha"}}, "<nil>"},
 		{client.AddressAgent{Agent: "mine", Parameters: values{"any": "2001:db8::1"}, Secrets: values{"password": "a $b 'c'"}}, "<nil>"},
+		{client.AddressAgent{Agent: aws, Parameters: values{"auth_type": "role", "region": "eu-west-1"}}, "<nil>"},
+		{client.AddressAgent{Agent: route, Parameters: values{"routing_table": "r", "auth_type": "role", "region": "eu-west-1"}}, "<nil>"},
+		{client.AddressAgent{Agent: aws, ServerParameters: map[string]values{"b": {"auth_type": "role"}}}, "region on b"},
+		{client.AddressAgent{Agent: aws, Parameters: values{"auth_type": "iam"}}, "key or role"},
+		{client.AddressAgent{Agent: aws, Parameters: values{"curl_sleep": "soon"}}, "whole number"},
+		{client.AddressAgent{Agent: "awsvip", Parameters: values{"auth_type": "iam", "any": "x"}}, "<nil>"},
 		{client.AddressAgent{Agent: "ocf:heartbeat:anything"}, "not allowed"},
 		{client.AddressAgent{Agent: "../../../bin/sh"}, "not the name"},
 		{client.AddressAgent{Agent: "/bin/sh"}, "not the name"},
@@ -133,5 +139,18 @@ func TestCancel(t *testing.T) {
 	_, _ = io.Copy(io.Discard, child) // and this for its end
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Error(err)
+	}
+}
+
+// An agent that is too old for a parameter fails its rehearsal, although it would ignore that parameter.
+func TestOldAgent(t *testing.T) {
+	for listed, want := range map[string]string{"auth_type": "<nil>", "profile": "would ignore auth_type:"} {
+		c := install(t, `echo '<?xml version="1.0"?><!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd">
+			<resource-agent><parameters><parameter name="region"/><parameter name="`+listed+`"/></parameters></resource-agent>'`)
+		mock := filepath.Join(c.Programs, c.Agent)
+		c.Agent, c.Parameters = "ocf:heartbeat:awsvip", values{"auth_type": "role", "region": "eu-west-1"}
+		if got := fmt.Sprint(c.checkVersion(t.Context(), mock)); !strings.Contains(got, want) {
+			t.Errorf("%s, want %s", got, want)
+		}
 	}
 }

@@ -28,6 +28,7 @@ type Action string
 const (
 	Start    Action = "start"        // bring the address to this server
 	Validate Action = "validate-all" // check what Start needs, and change nothing
+	describe Action = "meta-data"    // list the parameters, as XML
 )
 
 // Call is one run of an agent.
@@ -59,11 +60,14 @@ func Run(ctx context.Context, c Call) error {
 	if err != nil {
 		return err
 	}
+	if c.Action == Validate {
+		if err := c.checkVersion(ctx, path); err != nil {
+			return err
+		}
+	}
 	var stderr tail
-	cmd := exec.CommandContext(ctx, path, string(c.Action))
-	cmd.Dir, cmd.Env, cmd.Stderr = "/", c.environment(), &stderr
-	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}, time.Second
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd := c.command(ctx, path, c.Action)
+	cmd.Stderr = &stderr
 	err = cmd.Run()
 	switch code := cmd.ProcessState.ExitCode(); {
 	case code == 0, code == exitUnimplemented && c.Action == Validate:
@@ -76,6 +80,14 @@ func Run(ctx context.Context, c Call) error {
 		why := client.Joined(exitCodes[code], stderr.reason(c.Secrets))
 		return fmt.Errorf("%s %s has ended with status %d (%.240s): check its parameters and its credentials", c.Agent, c.Action, code, cmp.Or(why, "no reason given"))
 	}
+}
+
+func (c Call) command(ctx context.Context, path string, action Action) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, path, string(action))
+	cmd.Dir, cmd.Env = "/", c.environment()
+	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}, time.Second
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	return cmd
 }
 
 // find returns the path of the agent.
