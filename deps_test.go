@@ -167,7 +167,7 @@ func TestPurity(t *testing.T) {
 		}
 		for i := range p.imports {
 			for _, bad := range impure {
-				if i == bad || strings.HasPrefix(i, bad+"/") {
+				if (i == bad || strings.HasPrefix(i, bad+"/")) && i != "net/netip" { // that has only values
 					t.Errorf("%s is pure and imports %s", name, i)
 				}
 			}

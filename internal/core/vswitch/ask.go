@@ -2,16 +2,17 @@
 
 package vswitch
 
-import "slices"
+import (
+	"net/netip"
+	"slices"
+)
 
 // The questions by which a host finds out whether a guest answers. All go to the guest's own MAC address, so nobody else sees them.
 
 // AskARP builds a request for an IPv4 address. The sender's address must not be 0.0.0.0: such a request tells
 // a machine that is booting that somebody else wants its address (RFC 5227 §2.1.1).
 func AskARP(from MAC, fromIP [4]byte, to MAC, ip [4]byte) []byte {
-	b := arpFrame(typeARP, arpRequest, from, fromIP, MAC{}, ip)
-	copy(b, to[:])
-	return b
+	return ARP{ARPRequest, Station{from, netip.AddrFrom4(fromIP)}, Station{IP: netip.AddrFrom4(ip)}}.Frame(to)
 }
 
 // UnusedAddress returns the sender's address for the ARP requests of a station that has none. It is in
@@ -28,8 +29,8 @@ func AskPadded(from, to MAC, ip [4]byte, size int) []byte {
 
 // AnswersPadded reports whether a frame is the answer to a request of AskPadded.
 func AnswersPadded(frame []byte) bool {
-	b, ok := payloadOf(frame, typeARP, arpLen)
-	return ok && [3]byte(b[24:]) == [3]byte{169, 254, 255}
+	a, ok := ParseARP(frame)
+	return ok && [3]byte(a.Target.IP.AsSlice()) == [3]byte{169, 254, 255}
 }
 
 // PingID marks the echo requests of AskPing.
@@ -49,9 +50,9 @@ func AskNeighbor(from, to MAC, ip [16]byte) []byte {
 
 // Answer reads a guest's answer to one of these questions. The address has 4 or 16 bytes, and is nil for any other frame.
 func Answer(frame []byte) (ip []byte, isPing bool) {
-	const arpReply, echoReply, neighborAdvertisement = 2, 0, 136
-	if b, ok := payloadOf(frame, typeARP, arpLen); ok && IsARP(frame) && be.Uint16(b[6:]) == arpReply {
-		return b[14:18], false
+	const echoReply, neighborAdvertisement = 0, 136
+	if a, _ := ParseARP(frame); a.Op == ARPReply && IsARP(frame) {
+		return a.Sender.IP.AsSlice(), false
 	}
 	if b, ok := payloadOf(frame, typeIPv4, ipv4Len+8); ok && b[0] == 0x45 && b[9] == protocolICMP && b[ipv4Len] == echoReply && be.Uint16(b[ipv4Len+4:]) == PingID {
 		return b[12:16], true

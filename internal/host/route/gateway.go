@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
 )
@@ -94,8 +92,8 @@ func (g *gateway) address(ip netip.Addr) *address {
 func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
 	if a, ok := parseARP(f.Data); ok {
 		copy(f.Data, g.guest[:])
-		isQuery := a.op == arpRequest && !g.Has(a.sender.ip) // the next primary's announcement must not look like an address conflict
-		return f, isQuery && g.noteAsked(a.target.ip)
+		isQuery := a.Op == vswitch.ARPRequest && !g.Has(a.Sender.IP) // the next primary's announcement must not look like an address conflict
+		return f, isQuery && g.noteAsked(a.Target.IP)
 	}
 	p, ok := ParsePacket(f.Data)
 	if !ok {
@@ -184,18 +182,16 @@ func (g *gateway) forward(a *address, f event.Frame) {
 
 // handleARP also takes the RARP frame with which a replica announces that it has gone live.
 func (g *gateway) handleARP(frame []byte) {
-	a, ok := parseARP(frame)
-	switch {
-	case etherType(frame) == unix.ETH_P_RARP:
+	switch a, ok := parseARP(frame); {
+	case !ok:
+	case a.Op == vswitch.RARPRequest:
 		for _, a := range g.addresses {
 			g.sendToLAN(a, station.announce)
 		}
-	case !ok:
-	case a.op == arpReply:
-		g.answered(a.sender.ip, station{vswitch.MAC(frame), a.target.ip})
-	case a.op != arpRequest || a.sender.ip.IsUnspecified():
-	case a.target.ip != a.sender.ip && !g.Has(a.target.ip):
-		g.reply(station{GatewayMAC, a.target.ip}.answer(a.sender, 0)) // proxy ARP for any address, so a guest may believe that it is on a LAN
+	case a.Op == vswitch.ARPReply:
+		g.answered(a.Sender.IP, station{vswitch.MAC(frame), a.Target.IP})
+	case a.SeeksNeighbour() && !g.Has(a.Target.IP):
+		g.reply(a.Reply(GatewayMAC)) // proxy ARP for any address, so a guest may believe that it is on a LAN
 	}
 }
 

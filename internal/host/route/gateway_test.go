@@ -227,7 +227,7 @@ func FuzzGateway(f *testing.F) {
 		sent, replies := b.says(out)
 		for _, frame := range sent {
 			p, _ := ParsePacket(frame)
-			if a, _ := parseARP(frame); !b.Has(p.From) && !b.Has(a.sender.ip) {
+			if a, _ := parseARP(frame); !b.Has(p.From) && !b.Has(a.Sender.IP) {
 				t.Errorf("the tap gets %x", frame)
 			}
 		}

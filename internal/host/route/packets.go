@@ -16,16 +16,12 @@ import (
 // Sizes of headers, in bytes.
 const (
 	etherLen = 14
-	arpLen   = 28
 	ipv4Len  = 20
 	ipv6Len  = 40
 	udpLen   = 8
 )
 
 const (
-	arpRequest = 1
-	arpReply   = 2
-
 	usualHops  = 64
 	onLinkHops = 255 // shows that no router has passed a packet on (RFC 4861 §3.1)
 )
@@ -146,30 +142,18 @@ type station struct {
 	ip  netip.Addr
 }
 
-// arp is an ARP packet for IPv4 (RFC 826).
-type arp struct {
-	op             uint16
-	sender, target station
-}
+func (s station) wire() vswitch.Station { return vswitch.Station{MAC: s.mac, IP: s.ip} }
 
-func parseARP(frame []byte) (a arp, ok bool) {
-	if len(frame) < etherLen+arpLen || etherType(frame) != unix.ETH_P_ARP {
-		return a, false
-	}
-	at := func(b []byte) station { return station{vswitch.MAC(b), netip.AddrFrom4([4]byte(b[6:]))} }
-	b := frame[etherLen:]
-	return arp{be.Uint16(b[6:]), at(b[8:]), at(b[18:])}, true
-}
-
-func (a arp) frame(to vswitch.MAC) []byte {
-	return ethernet(to, a.sender.mac, unix.ETH_P_ARP, be.AppendUint16([]byte{0, 1, 8, 0, 6, 4}, a.op),
-		a.sender.mac[:], a.sender.ip.AsSlice(), a.target.mac[:], a.target.ip.AsSlice())
+// parseARP reads a packet of ARP or RARP. A routed card has no VLANs.
+func parseARP(frame []byte) (vswitch.ARP, bool) {
+	a, ok := vswitch.ParseARP(frame)
+	return a, ok && etherType(frame) != unix.ETH_P_8021Q
 }
 
 // ask builds an ARP request or a neighbour solicitation for the address of another station.
 func (s station) ask(other station) []byte {
 	if s.ip.Is4() {
-		return arp{arpRequest, s, station{ip: other.ip}}.frame(other.mac)
+		return vswitch.AskARP(s.mac, s.ip.As4(), other.mac, other.ip.As4())
 	}
 	message := slices.Concat([]byte{neighbourSolicitation, 7: 0}, other.ip.AsSlice(), []byte{optionSourceMAC, 1}, s.mac[:])
 	return Packet{s.ip, other.ip, unix.IPPROTO_ICMPV6, message}.frame(other.mac, s.mac)
@@ -178,7 +162,7 @@ func (s station) ask(other station) []byte {
 // answer builds the station's answer to such a question. flags are those of a neighbour advertisement.
 func (s station) answer(asker station, flags byte) []byte {
 	if s.ip.Is4() {
-		return arp{arpReply, s, asker}.frame(asker.mac)
+		return vswitch.ARP{Op: vswitch.ARPReply, Sender: s.wire(), Target: asker.wire()}.Frame(asker.mac)
 	}
 	if !asker.ip.IsMulticast() {
 		flags |= flagSolicited

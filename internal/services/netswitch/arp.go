@@ -3,7 +3,6 @@
 package netswitch
 
 import (
-	"bytes"
 	"net/netip"
 	"sync"
 	"time"
@@ -49,18 +48,18 @@ func (g *gateway) fix(m vswitch.MAC, ip netip.Addr) {
 
 // injectARP takes what a guest says of itself. The stack sees only what is for it: in
 // promiscuous mode it would answer for every address.
-func (g *gateway) injectARP(src vswitch.MAC, packet []byte) {
-	h := header.ARP(packet)
-	if !h.IsValid() {
+func (g *gateway) injectARP(src vswitch.MAC, frame []byte) {
+	a, ok := vswitch.ParseARP(frame)
+	if !ok {
 		return
 	}
-	from, target := netip.AddrFrom4([4]byte(h.ProtocolAddressSender())), netip.AddrFrom4([4]byte(h.ProtocolAddressTarget()))
-	if bytes.Equal(h.HardwareAddressSender(), src[:]) && g.cfg.station(from) && from != g.cfg.Gateway && from != g.cfg.HostAlias {
+	from, target := a.Sender.IP, a.Target.IP
+	if a.Sender.MAC == src && g.cfg.station(from) && from != g.cfg.Gateway && from != g.cfg.HostAlias {
 		g.dhcp.inUse(time.Since(g.start), src, from)
 		g.follow(src, from)
 	}
 	if target == g.cfg.Gateway || target == g.cfg.HostAlias {
-		g.link.deliver(header.ARPProtocolNumber, packet)
+		g.link.deliver(header.ARPProtocolNumber, frame[header.EthernetMinimumSize:])
 	}
 }
 
@@ -92,9 +91,7 @@ func (g *gateway) contest(old, claimant vswitch.MAC, ip netip.Addr) {
 	defer g.wg.Done()
 	defer give(g.asking)
 	asked := time.Now()
-	question := vswitch.ProbeARP(gatewayMAC, ip.As4())
-	copy(question, old[:])
-	g.emit(event.Frame{Data: question})
+	g.emit(event.Frame{Data: vswitch.AskARP(gatewayMAC, [4]byte{}, old, ip.As4())})
 	sleep(g.ctx, askFor)
 
 	g.hosts.mu.Lock()

@@ -186,7 +186,7 @@ func (g *gateway) inject(f event.Frame) {
 	packet := f.Data[header.EthernetMinimumSize:]
 	switch protocol := tcpip.NetworkProtocolNumber(binary.BigEndian.Uint16(f.Data[12:])); protocol {
 	case header.ARPProtocolNumber:
-		g.injectARP(src, packet)
+		g.injectARP(src, f.Data)
 	case header.IPv4ProtocolNumber:
 		g.injectIPv4(src, packet)
 	}

@@ -125,7 +125,7 @@ func TestClaimIsContested(t *testing.T) {
 	owner.lease()
 	owner.echo(7)
 	g := s.gateway
-	g.injectARP(client(2), vswitch.GratuitousARP(client(2), guestIP.As4())[14:])
+	g.injectARP(client(2), vswitch.GratuitousARP(client(2), guestIP.As4()))
 	for asked := true; asked; time.Sleep(time.Millisecond) {
 		g.hosts.mu.Lock()
 		h := g.hosts.known[guestIP]

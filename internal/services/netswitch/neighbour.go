@@ -3,12 +3,10 @@
 package netswitch
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
-	"slices"
 
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
@@ -60,19 +58,7 @@ func (n *Neighbour) Take(frame []byte) {
 	}
 	if kind, packet := header.Ethernet(frame).Type(), frame[header.EthernetMinimumSize:]; kind == ipv4.ProtocolNumber {
 		n.link.deliver(kind, packet)
-	} else if q := header.ARP(packet); kind == arp.ProtocolNumber && q.IsValid() && q.Op() == header.ARPRequest {
-		n.answer(q)
+	} else if q, _ := vswitch.ParseARP(frame); kind == arp.ProtocolNumber && q.SeeksNeighbour() { // it claims every address, such as the router's
+		n.link.emit(event.Frame{Data: q.Reply(gatewayMAC)})
 	}
-}
-
-// answer claims every address, such as the router's, except one that the guest probes for or announces.
-func (n *Neighbour) answer(q header.ARP) {
-	sender, target := q.ProtocolAddressSender(), q.ProtocolAddressTarget()
-	if [4]byte(sender) == [4]byte{} || bytes.Equal(sender, target) {
-		return
-	}
-	asker := q.HardwareAddressSender()
-	reply := header.ARP(slices.Concat([]byte(q[:8]), gatewayMAC[:], target, asker, sender))
-	reply.SetOp(header.ARPReply)
-	n.link.emit(event.Frame{Data: slices.Concat(asker, gatewayMAC[:], []byte{0x08, 0x06}, []byte(reply))})
 }
