@@ -152,11 +152,15 @@ func (g *gateway) fromGuest(f event.Frame) {
 	if !vswitch.Check(f) {
 		return
 	}
-	p, isIP := ParsePacket(f.Data)
-	if !isIP {
+	if _, isIP := ParsePacket(f.Data); isIP {
+		settle(f, g.handlePacket)
+	} else {
 		g.handleARP(f.Data)
-		return
 	}
+}
+
+func (g *gateway) handlePacket(f event.Frame) {
+	p, _ := ParsePacket(f.Data)
 	if kind, target := p.discovery(); kind != 0 {
 		g.handleDiscovery(kind, target, station{vswitch.MAC(f.Data), p.To}, p.From)
 		return
