@@ -356,6 +356,15 @@ divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, aga
 		$(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) TANDEM_RECORDING=$(abspath $(RECORDING)) KVM_UNIT_TESTS=$(abspath $(KVM_UNIT_TESTS)) \
 		$(E2E)/guest -run 'TestDivergence/($(GUEST))'
 
+# The packages are only unpacked, in the trial's namespaces, so no service starts on this machine.
+CLIENTS = isc-dhcp-client dhcpcd-base network-manager libnm0 libndp0 libteamdctl0 libmm-glib0 libbluetooth3
+#> waiting root: Debian's dhclient, dhcpcd, systemd-networkd and NetworkManager behind a [routed card](../guide/routed.md), at odd and even addresses
+dhcp-clients: TOOLS = iproute2 systemd dbus-daemon libjansson4 libcurl3-gnutls libpsl5
+dhcp-clients: tools ## Debian's DHCP clients configure a routed card, for IPv4 and IPv6; as root
+	packages=$$(mktemp -d) && (cd $$packages && apt-get download -qq $(CLIENTS)) && \
+		TANDEM_TIER=trial TANDEM_CLIENTS=$$packages $(GO) test -count=1 -timeout 0 -v -run TestRealClients ./internal/host/route; \
+		failed=$$?; rm -r $$packages; exit $$failed
+
 bench-routed: build ## the request rates and the pause of a routed card beside those of a bridge; as root
 	$(E2E)/routed -run TestMeasureBesideBridge
 

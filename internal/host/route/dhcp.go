@@ -65,7 +65,10 @@ func (g *gateway) handleDHCP(d datagram) bool {
 func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
 	router, kind := gateway4(ip), dhcpv4.MessageTypeAck
 	options := []dhcpv4.Modifier{dhcpv4.WithYourIP(ip.AsSlice()), dhcpv4.WithLeaseTime(uint32(leaseTime.Seconds())), dhcpv4.WithNetmask(net.CIDRMask(31, 32)),
-		dhcpv4.WithRouter(router.AsSlice()), dhcpv4.WithGeneric(dhcpv4.OptionInterfaceMTU, be.AppendUint16(nil, uint16(g.MTU)))}
+		dhcpv4.WithRouter(router.AsSlice()), dhcpv4.WithGeneric(dhcpv4.OptionInterfaceMTU, be.AppendUint16(nil, uint16(g.MTU))),
+		// A subnet of two addresses has no broadcast address of its own (RFC 3021 §2.2). Without this option, dhclient and dhcpcd take
+		// the odd address for it, and Linux refuses that as a router.
+		dhcpv4.WithOption(dhcpv4.OptBroadcastAddress(net.IPv4bcast))}
 	if servers := ofFamily(g.DNS, true); len(servers) > 0 {
 		options = append(options, dhcpv4.WithDNS(asIPs(servers)...))
 	}

@@ -203,7 +203,11 @@ func TestDHCP(t *testing.T) {
 			t.Errorf("%v: got %v, %v", c.ask, m.Summary(), err)
 		}
 	}
-	_, replies := newBench().says(dhcp6(dhcpv6.MessageTypeRebind, client6))
+	_, replies := newBench().says(dhcp4(dhcpv4.MessageTypeDiscover, guest4))
+	if m, err := dhcpv4.FromBytes(dataOf(t, replies)); err != nil || !m.BroadcastAddress().Equal(net.IPv4bcast) {
+		t.Errorf("a client may take the router's address for its broadcast address: %v, %v", m.Summary(), err)
+	}
+	_, replies = newBench().says(dhcp6(dhcpv6.MessageTypeRebind, client6))
 	m, err := dhcpv6.MessageFromBytes(dataOf(t, replies))
 	if err != nil {
 		t.Fatal(err)
