@@ -14,8 +14,7 @@ import (
 	"tandem/internal/core/vswitch"
 )
 
-// requestsPerSecond bounds the ARP requests that leave this machine, however many guests there are. A switch with ARP
-// inspection shuts a port down at 15 packets a second, which include those of package uplink and the answers to the other server.
+// requestsPerSecond is Ask's share of the ARP budget in the package comment.
 const requestsPerSecond = 3
 
 // tries is how often a request is sent.

@@ -40,3 +40,24 @@ func TestDevices(t *testing.T) {
 		t.Errorf("frames counted on %v, want %v", heard, want)
 	}
 }
+
+// A listener gets the untagged packets of its bridge, and learns whether any have come through the uplink.
+func TestHeard(t *testing.T) {
+	const bridge, uplink, guest = 1, 2, 3
+	p := &Port{looked: time.Now().Add(time.Hour), overhear: func(ARP) {}, inboxes: map[string]*inbox{}, devices: map[int]device{
+		bridge: {name: "br0", isBridge: true, active: true}, uplink: {name: "eth0", bridge: "br0", uplink: true, active: true}, guest: {name: "db0", bridge: "br0", active: true}}}
+	p.Heard("br0")
+	for _, c := range []struct {
+		port    int
+		vlan    uint16
+		packets int
+		crossed uint64
+	}{{guest, 0, 1, 0}, {uplink, 0, 1, 1}, {uplink, 7, 0, 2}} {
+		frame := vswitch.GratuitousARP(vswitch.MAC{2}, [4]byte{10, 0, 0, 9})
+		p.handle(frame, c.port, c.vlan)
+		p.handle(frame, bridge, c.vlan)
+		if packets, crossed := p.Heard("br0"); len(packets) != c.packets || crossed != c.crossed {
+			t.Errorf("%+v: got %v and %d", c, packets, crossed)
+		}
+	}
+}

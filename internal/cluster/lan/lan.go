@@ -5,6 +5,14 @@
 //
 // The socket sees a frame on the network card, before any bridge or firewall of this machine does, and a test frame
 // goes back out through the same card. So a test frame that is lost says something about its sender, not about this machine.
+//
+// All ARP packets of a daemon pass this socket. A switch with ARP inspection shuts a port down at 15 packets a second, so a server
+// keeps to this budget, however many guests it has:
+//
+//	3 a second   the requests of Ask
+//	4 a second   the requests that package uplink schedules
+//	1 a second   the reminders of routed guests, which their primaries send (package host/route)
+//	the rest     the answers to other machines
 package lan
 
 import (
@@ -39,6 +47,7 @@ type Port struct {
 	mu      sync.Mutex
 	waiting map[question][]chan struct{}
 	replies map[string]time.Time // by machine; see Responded
+	inboxes map[string]*inbox    // by device; see Heard
 }
 
 // question is the key by which an answer is matched to its request.
@@ -66,7 +75,8 @@ func Open(host string, overhear func(ARP)) (*Port, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open a packet socket: %w", err)
 	}
-	p := &Port{host: host, overhear: overhear, pace: rate.NewLimiter(requestsPerSecond, 1), file: os.NewFile(uintptr(fd), "packet socket"), waiting: map[question][]chan struct{}{}}
+	p := &Port{host: host, overhear: overhear, pace: rate.NewLimiter(requestsPerSecond, 1), file: os.NewFile(uintptr(fd), "packet socket"),
+		waiting: map[question][]chan struct{}{}, inboxes: map[string]*inbox{}}
 	if err = configure(fd); err == nil {
 		p.conn, err = p.file.SyscallConn()
 	}
@@ -122,6 +132,8 @@ func networkOrder(n uint16) uint16 {
 
 // Serve handles the frames that arrive until ctx ends, and then closes the socket.
 func (p *Port) Serve(ctx context.Context) {
+	serving.Store(p)
+	defer serving.CompareAndSwap(p, nil)
 	defer p.file.Close()
 	defer context.AfterFunc(ctx, func() { p.file.Close() })()
 	frame, aux := make([]byte, vswitch.MaxFrame), make([]byte, 64)
@@ -165,8 +177,11 @@ func (p *Port) handle(frame []byte, index int, vlan uint16) {
 		p.reflect(e, index, d.mac, vlan)
 		return
 	}
-	if ip, has := vswitch.SourceIPv4(frame); has && !d.isBridge && vswitch.IsARP(frame) {
-		p.overhear(ARP{d.bridge, d.name, vlan, vswitch.MAC(frame[6:]), netip.AddrFrom4(ip), d.uplink, vswitch.MAC(frame) == vswitch.Broadcast})
+	if a, isARP := vswitch.ParseARP(frame); isARP {
+		p.collect(a, d, vlan)
+		if !a.Sender.IP.IsUnspecified() && !d.isBridge && vswitch.IsARP(frame) {
+			p.overhear(ARP{d.bridge, d.name, vlan, a.Sender.MAC, a.Sender.IP, d.uplink, vswitch.MAC(frame) == vswitch.Broadcast})
+		}
 	}
 	b, ping := vswitch.Answer(frame)
 	if ip, ok := netip.AddrFromSlice(b); ok {

@@ -3,43 +3,40 @@
 package uplink
 
 import (
-	"bytes"
 	"net/netip"
 	"slices"
 	"time"
 
+	"tandem/internal/cluster/lan"
 	"tandem/internal/core/vswitch"
 )
 
 const (
 	askEvery = time.Second
-	// requestGap is the shortest time between two requests of a host, on all its bridges together. A switch with ARP
-	// inspection shuts a port down at 15 packets a second. It is a little less than the time between two steps.
+	// requestGap is the shortest time between two requests of a host, on all its bridges together, which keeps them within
+	// the ARP budget of package lan. It is a little less than the time between two steps.
 	requestGap = 240 * time.Millisecond
 	// discoverEvery is the time between two rounds of broadcasts, which all guests receive.
 	discoverEvery = 10 * time.Second
 	// maxNeighbours is how many stations are remembered and asked.
 	maxNeighbours = 8
 	// flood is the number of packets in one Look at which answers may have been lost among them.
-	flood = 128
+	flood = lan.MaxHeard
 )
 
 // MAC is an Ethernet address.
-type MAC [6]byte
+type MAC = vswitch.MAC
 
-var broadcast = MAC{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
+type packet = vswitch.ARP
 
 // station is a machine on the LAN. A request for the address 0.0.0.0 is answered by every Watch, so that hosts find each other on
 // a bridge where they have no address.
-type station struct {
-	mac MAC
-	ip  netip.Addr
-}
+type station = vswitch.Station
 
 // placeholderIP is the sender's address on a bridge that has none. A request from 0.0.0.0 would tell a
 // machine that is booting that somebody else wants its address (RFC 5227 §2.1.1).
 func placeholderIP(mac MAC) netip.Addr {
-	return netip.AddrFrom4(vswitch.UnusedAddress(vswitch.MAC(mac)))
+	return netip.AddrFrom4(vswitch.UnusedAddress(mac))
 }
 
 type neighbour struct {
@@ -56,7 +53,7 @@ type monitor struct {
 	bridges   int // that share the host's requests
 
 	neighbours []neighbour
-	received   uint64    // by the uplinks, at the last step
+	received   uint64    // ARP packets from the LAN, at the last step
 	arrived    time.Time // when that number last grew
 	heard      time.Time // the last answer or pause; zero if nobody has ever answered, and silence then means nothing
 	answered   time.Time // the last answer
@@ -75,7 +72,7 @@ func (m *monitor) discovers(now time.Time) bool {
 	return since >= discoverEvery || since >= askEvery && m.silent(now, 2*askEvery)
 }
 
-// step takes the packets that have arrived and the uplinks' count of frames, and returns the packets to send.
+// step takes the packets that have arrived and the count of those from the LAN, and returns the packets to send.
 func (m *monitor) step(now time.Time, packets []packet, received uint64) (out []packet) {
 	if now.Sub(m.stepped) > 2*askEvery { // nothing was asked meanwhile
 		m.pause(now)
@@ -86,15 +83,15 @@ func (m *monitor) step(now time.Time, packets []packet, received uint64) (out []
 	}
 	answered := len(packets) >= flood
 	for _, p := range packets {
-		hello := p.op == request && p.to.ip.IsUnspecified()
+		hello := p.Op == vswitch.ARPRequest && p.Target.IP.IsUnspecified()
 		switch {
-		case p.op == reply && p.to.mac == m.self.mac:
-			answered = m.noteAnswer(p.from, now) || answered
+		case p.Op == vswitch.ARPReply && p.Target.MAC == m.self.MAC:
+			answered = m.noteAnswer(p.Sender, now) || answered
 		case hello:
-			out = append(out, packet{reply, station{m.self.mac, p.to.ip}, p.from})
-			m.learn(station{p.from.mac, p.to.ip})
-		case p.op == request && !p.from.ip.IsUnspecified() && p.from.ip != placeholderIP(p.from.mac):
-			m.learn(p.from)
+			out = append(out, reply(station{MAC: m.self.MAC, IP: p.Target.IP}, p.Sender))
+			m.learn(station{MAC: p.Sender.MAC, IP: p.Target.IP})
+		case p.Op == vswitch.ARPRequest && !p.Sender.IP.IsUnspecified() && p.Sender.IP != placeholderIP(p.Sender.MAC):
+			m.learn(p.Sender)
 		}
 	}
 	if answered && now.Sub(m.arrived) < askEvery { // it came through an uplink
@@ -123,7 +120,7 @@ func (m *monitor) next(now time.Time) []packet {
 	}
 	p := m.round[0]
 	m.round, m.sent = m.round[1:], now
-	if p.to.mac != broadcast {
+	if p.Target.MAC != vswitch.Broadcast {
 		m.unanswered++
 	}
 	return []packet{p}
@@ -140,16 +137,16 @@ func (m *monitor) requests(now time.Time) (out []packet) {
 	if m.discovers(now) {
 		m.discovered = now
 		for _, ip := range append(slices.Clone(m.seeds), netip.IPv4Unspecified()) {
-			answers := func(n neighbour) bool { return n.ip == ip && !n.answered.Before(m.asked) }
+			answers := func(n neighbour) bool { return n.IP == ip && !n.answered.Before(m.asked) }
 			if ip.IsUnspecified() || !slices.ContainsFunc(m.neighbours, answers) {
-				out = append(out, packet{request, m.self, station{broadcast, ip}})
+				out = append(out, request(m.self, station{MAC: vswitch.Broadcast, IP: ip}))
 			}
 		}
 	}
 	if now.Sub(m.asked) >= askEvery {
 		m.asked = now
 		for _, n := range m.neighbours {
-			out = append(out, packet{request, m.self, n.station})
+			out = append(out, request(m.self, n.station))
 		}
 	}
 	return out
@@ -166,8 +163,8 @@ func (m *monitor) noteAnswer(from station, now time.Time) bool {
 
 // counts reports whether a station is another machine whose answers show that the LAN works.
 func (m *monitor) counts(s station) bool {
-	isOtherMachine := s.mac != m.self.mac && s.mac[0]&1 == 0 && !slices.Contains(m.guests, s.mac)
-	return isOtherMachine && (!m.onlySeeds || slices.Contains(m.seeds, s.ip))
+	isOtherMachine := s.MAC != m.self.MAC && s.MAC[0]&1 == 0 && !slices.Contains(m.guests, s.MAC)
+	return isOtherMachine && (!m.onlySeeds || slices.Contains(m.seeds, s.IP))
 }
 
 // learn remembers a station that is worth asking. If the list is full, the station replaces one that has stopped answering.
@@ -194,29 +191,7 @@ func (m *monitor) silent(now time.Time, timeout time.Duration) bool {
 	return !m.heard.IsZero() && now.Sub(m.heard) >= timeout && allAsked
 }
 
-// packet is an ARP packet for IPv4 over Ethernet (RFC 826).
-type packet struct {
-	op       byte // 0 for any other packet
-	from, to station
+func request(from, to station) packet {
+	return packet{Op: vswitch.ARPRequest, Sender: from, Target: to}
 }
-
-const (
-	request    = 1
-	reply      = 2
-	packetSize = 28
-)
-
-// packetHead is the hardware and protocol types and lengths, and the high byte of the operation.
-var packetHead = []byte{0, 1, 8, 0, 6, 4, 0}
-
-func (p packet) encode() []byte {
-	return slices.Concat(packetHead, []byte{p.op}, p.from.mac[:], p.from.ip.AsSlice(), p.to.mac[:], p.to.ip.AsSlice())
-}
-
-func decode(b []byte) packet {
-	if len(b) < packetSize || !bytes.HasPrefix(b, packetHead) {
-		return packet{}
-	}
-	at := func(i int) station { return station{MAC(b[i:]), netip.AddrFrom4([4]byte(b[i+6:]))} }
-	return packet{b[7], at(8), at(18)}
-}
+func reply(from, to station) packet { return packet{Op: vswitch.ARPReply, Sender: from, Target: to} }

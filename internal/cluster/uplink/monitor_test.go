@@ -6,10 +6,12 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"tandem/internal/core/vswitch"
 )
 
-// lan is a switch with two hosts that have no address on it, and other stations that answer requests.
-type lan struct {
+// site is a switch with two hosts that have no address on it, and other stations that answer requests.
+type site struct {
 	now      time.Time
 	hosts    [2]*monitor
 	cut      [2]bool
@@ -21,45 +23,45 @@ type lan struct {
 }
 
 var (
-	client  = station{MAC{2, 0, 0, 0, 0, 100}, netip.MustParseAddr("10.0.0.100")}
-	gateway = station{MAC{2, 0, 0, 0, 0, 254}, netip.MustParseAddr("10.0.0.254")}
+	client  = station{MAC: MAC{2, 0, 0, 0, 0, 100}, IP: netip.MustParseAddr("10.0.0.100")}
+	gateway = station{MAC: MAC{2, 0, 0, 0, 0, 254}, IP: netip.MustParseAddr("10.0.0.254")}
 )
 
-func newLAN(stations ...station) *lan {
-	l := &lan{now: time.Unix(1e9, 0), stations: stations}
+func newLAN(stations ...station) *site {
+	l := &site{now: time.Unix(1e9, 0), stations: stations}
 	for i := range l.hosts {
 		mac := MAC{2, 0, 0, 0, 0, byte(i)}
-		l.hosts[i] = &monitor{self: station{mac, placeholderIP(mac)}}
+		l.hosts[i] = &monitor{self: station{MAC: mac, IP: placeholderIP(mac)}}
 	}
 	return l
 }
 
-func (l *lan) deliver(p packet) {
-	if p = decode(p.encode()); p.op == request {
+func (l *site) deliver(p packet) {
+	if p, _ = vswitch.ParseARP(p.Frame(p.Target.MAC)); p.Op == vswitch.ARPRequest {
 		l.requests++
 	}
 	for i, m := range l.hosts {
-		if !l.cut[i] && p.from.mac != m.self.mac && (p.to.mac == broadcast || p.to.mac == m.self.mac) {
+		if !l.cut[i] && p.Sender.MAC != m.self.MAC && (p.Target.MAC == vswitch.Broadcast || p.Target.MAC == m.self.MAC) {
 			l.inbox[i] = append(l.inbox[i], p)
 			l.received[i]++
 		}
 	}
 	for _, s := range l.stations {
-		if p.op == request && p.to.ip == s.ip {
-			l.deliver(packet{reply, s, p.from})
+		if p.Op == vswitch.ARPRequest && p.Target.IP == s.IP {
+			l.deliver(reply(s, p.Sender))
 		}
 	}
 }
 
 // run lets time pass, and returns which hosts have lost the LAN.
-func (l *lan) run(d time.Duration) (silent [2]bool) {
+func (l *site) run(d time.Duration) (silent [2]bool) {
 	for end := l.now.Add(d); l.now.Before(end); l.now = l.now.Add(250 * time.Millisecond) {
 		for i, m := range l.hosts {
 			in := l.inbox[i]
 			l.inbox[i] = nil
 			for _, p := range m.step(l.now, in, l.received[i]) {
-				if i == 0 && l.local != nil && p.to.ip == l.local.ip {
-					l.inbox[i] = append(l.inbox[i], packet{reply, *l.local, p.from})
+				if i == 0 && l.local != nil && p.Target.IP == l.local.IP {
+					l.inbox[i] = append(l.inbox[i], reply(*l.local, p.Sender))
 				}
 				if !l.cut[i] {
 					l.deliver(p)
@@ -75,9 +77,9 @@ func (l *lan) run(d time.Duration) (silent [2]bool) {
 // Something that answers from behind the host's own bridge does not hide the fault.
 func TestDeadSwitchPort(t *testing.T) {
 	l := newLAN(client)
-	l.local = &station{MAC{2, 9, 9, 9, 9, 9}, netip.MustParseAddr("10.0.0.9")}
+	l.local = &station{MAC: MAC{2, 9, 9, 9, 9, 9}, IP: netip.MustParseAddr("10.0.0.9")}
 	l.hosts[0].learn(*l.local)
-	l.deliver(packet{request, client, station{broadcast, netip.MustParseAddr("10.0.0.50")}})
+	l.deliver(request(client, station{MAC: vswitch.Broadcast, IP: netip.MustParseAddr("10.0.0.50")}))
 	for _, step := range []struct {
 		cut, want [2]bool
 		after     time.Duration
@@ -113,8 +115,8 @@ func TestQuietLAN(t *testing.T) {
 // With targets, a host that reaches only its neighbours has lost the LAN.
 func TestTargets(t *testing.T) {
 	l := newLAN(client, gateway)
-	l.hosts[0].seeds, l.hosts[0].onlySeeds = []netip.Addr{gateway.ip}, true
-	l.deliver(packet{request, client, station{broadcast, gateway.ip}})
+	l.hosts[0].seeds, l.hosts[0].onlySeeds = []netip.Addr{gateway.IP}, true
+	l.deliver(request(client, station{MAC: vswitch.Broadcast, IP: gateway.IP}))
 	l.run(time.Minute)
 	l.stations = l.stations[:1]
 	if silent := l.run(2 * DefaultTimeout); silent != [2]bool{true, false} {
@@ -129,7 +131,7 @@ func TestRequestRate(t *testing.T) {
 		l.cut[1], l.hosts[0].bridges = true, bridges
 		l.hosts[0].learn(client)
 		for i := range byte(maxNeighbours - 1) {
-			l.hosts[0].learn(station{MAC{2, 1, i}, netip.AddrFrom4([4]byte{10, 0, 1, i})})
+			l.hosts[0].learn(station{MAC: MAC{2, 1, i}, IP: netip.AddrFrom4([4]byte{10, 0, 1, i})})
 		}
 		for range 120 {
 			if l.run(time.Second)[0] {

@@ -3,21 +3,20 @@
 // Package uplink finds out whether a bridge reaches the LAN. A carrier is not enough, because the switch
 // behind it may be dead. So it sends ARP requests through the bridge, as the ARP monitor of Linux's
 // bonding driver does, but needs no configuration: it asks the gateway, the other hosts of the cluster,
-// and whoever it has seen on the LAN.
+// and whoever it has seen on the LAN. This package only decides whom to ask, and package lan sends and receives.
 package uplink
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
+	"tandem/internal/cluster/lan"
+	"tandem/internal/host/rtnl"
 )
 
 // DefaultTimeout is the default of Config.Timeout.
@@ -39,29 +38,17 @@ var (
 type Watch struct {
 	bridge  string
 	cfg     Config
-	index   int // of the bridge that socket is bound to
-	socket  int // -1 without CAP_NET_RAW; then only the carrier is watched
-	list    linkList
 	monitor monitor
 }
 
 // New returns a Watch, which is to be closed after use.
-func New(bridge string, cfg Config) *Watch {
-	return &Watch{bridge: bridge, cfg: cfg, socket: -1, list: newLinkList()}
-}
+func New(bridge string, cfg Config) *Watch { return &Watch{bridge: bridge, cfg: cfg} }
 
-// Close releases the sockets.
+// Close stops listening to the bridge.
 func (w *Watch) Close() {
-	w.unbind()
-	unix.Close(w.list.changes)
-	w.list.changes = -1
-}
-
-func (w *Watch) unbind() {
-	if w.socket >= 0 {
-		unix.Close(w.socket)
+	if port := lan.Serving(); port != nil {
+		port.Ignore(w.bridge)
 	}
-	w.socket, w.index = -1, 0
 }
 
 // Look takes the answers that have come, sends the requests that are due, and returns why the bridge
@@ -69,35 +56,34 @@ func (w *Watch) unbind() {
 // cluster's machines. Guests are not asked, because they may run on this host. Bridges is how many
 // this host watches, because they may share one switch port.
 func (w *Watch) Look(now time.Time, hosts []netip.Addr, guests []MAC, bridges int) error {
-	packets := w.receive()
-	links, err := w.list.get(now, len(packets) >= flood || slices.ContainsFunc(packets, func(p packet) bool { return p.op == reply }))
+	network, err := rtnl.Current()
 	if err != nil {
-		return nil // the list changed while it was read, which says nothing about the LAN
+		return nil // that says nothing about the LAN
 	}
-	at := slices.IndexFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == w.bridge })
-	switch {
-	case at < 0:
+	var packets []packet
+	var received uint64
+	port, bridge := lan.Serving(), network.Named(w.bridge)
+	if port != nil {
+		packets, received = port.Heard(w.bridge)
+	}
+	switch ports, carrier := portsOf(network.Devices, bridge); {
+	case bridge.Index == 0:
 		return errors.New("there is no such interface")
-	case links[at].Attrs().Flags&net.FlagUp == 0:
+	case !bridge.Up:
 		return errors.New("the interface is down")
-	}
-	bridge := links[at]
-	ports, carrier, received := portsOf(links, bridge.Attrs().Index)
-	if len(ports) > 0 && !carrier {
+	case len(ports) > 0 && !carrier:
 		w.monitor.pause(now)
 		return fmt.Errorf("%w on %s: check the cable and the switch port", ErrNoCarrier, strings.Join(ports, " and "))
-	}
-	w.bind(bridge)
-	if w.socket < 0 || len(bridge.Attrs().HardwareAddr) != len(MAC{}) {
+	case port == nil || !bridge.Ethernet: // only the carrier is watched
 		return nil
 	}
 	m := &w.monitor
-	m.self.mac, m.guests, m.bridges = MAC(bridge.Attrs().HardwareAddr), guests, bridges
-	if len(m.round) == 0 && m.discovers(now) {
-		w.survey(bridge, hosts)
+	m.self.MAC, m.guests, m.bridges = bridge.MAC, guests, bridges
+	if len(m.round) == 0 && m.discovers(now) || !m.self.IP.IsValid() {
+		w.survey(network, bridge, hosts)
 	}
 	for _, p := range m.step(now, packets, received) {
-		w.send(p)
+		port.Tell(bridge.Index, p)
 	}
 	if m.silent(now, w.cfg.Timeout) {
 		return fmt.Errorf("%w: check the switch that it is connected to", ErrSilent)
@@ -108,94 +94,48 @@ func (w *Watch) Look(now time.Time, hosts []netip.Addr, guests []MAC, bridges in
 // Answered returns when the LAN has last answered. It is zero if it never has.
 func (w *Watch) Answered() time.Time { return w.monitor.answered }
 
-// portsOf lists the ports of a bridge that are not taps, and adds up the frames that they have received. Any other device is its own port.
-func portsOf(links []netlink.Link, bridge int) (names []string, carrier bool, received uint64) {
-	for _, link := range links {
-		a := link.Attrs()
-		isPort := a.MasterIndex == bridge && link.Type() != "tuntap"
-		isOwnPort := a.Index == bridge && link.Type() != "bridge"
+// portsOf lists the ports of a bridge that are not taps, and reports whether one has a carrier. Any other device is its own port.
+func portsOf(devices []rtnl.Device, bridge rtnl.Device) (names []string, carrier bool) {
+	for _, d := range devices {
+		isPort := d.Master == bridge.Index && d.Kind != "tuntap"
+		isOwnPort := d.Index == bridge.Index && d.Kind != "bridge"
 		if isPort || isOwnPort {
-			names, carrier = append(names, a.Name), carrier || a.RawFlags&unix.IFF_LOWER_UP != 0
-			if a.Statistics != nil {
-				received += a.Statistics.RxPackets
-			}
+			names, carrier = append(names, d.Name), carrier || d.Carrier
 		}
 	}
-	return names, carrier, received
-}
-
-// arpProtocol is ETH_P_ARP in network byte order.
-var arpProtocol = binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ARP))
-
-func (w *Watch) bind(bridge netlink.Link) {
-	if w.index == bridge.Attrs().Index {
-		return
-	}
-	w.unbind()
-	w.index = bridge.Attrs().Index
-	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return
-	}
-	if unix.Bind(socket, &unix.SockaddrLinklayer{Protocol: arpProtocol, Ifindex: w.index}) != nil {
-		unix.Close(socket)
-		return
-	}
-	w.socket = socket
+	return names, carrier
 }
 
 // survey finds the bridge's own address, and the addresses that are worth asking for.
-func (w *Watch) survey(bridge netlink.Link, hosts []netip.Addr) {
+func (w *Watch) survey(network rtnl.State, bridge rtnl.Device, hosts []netip.Addr) {
 	m := &w.monitor
-	own, _ := netlink.AddrList(bridge, netlink.FAMILY_V4)
-	m.self.ip = placeholderIP(m.self.mac)
+	own := slices.DeleteFunc(slices.Clone(bridge.Subnets), func(p netip.Prefix) bool { return !p.Addr().Is4() })
+	m.self.IP = placeholderIP(m.self.MAC)
 	if len(own) > 0 {
-		m.self.ip = addressOf(own[0].IP)
+		m.self.IP = own[0].Addr()
 	}
 	remote := func(ip netip.Addr) bool {
-		return !ip.Is4() || len(own) > 0 && !slices.ContainsFunc(own, func(a netlink.Addr) bool { return a.Contains(ip.AsSlice()) && !a.IP.Equal(ip.AsSlice()) })
+		return !ip.Is4() || len(own) > 0 && !slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Contains(ip) && p.Addr() != ip })
 	}
 	m.seeds = slices.DeleteFunc(slices.Clone(w.cfg.Targets), remote)
 	m.onlySeeds = len(m.seeds) > 0
 	if m.onlySeeds {
 		return
 	}
-	routes, _ := netlink.RouteList(bridge, netlink.FAMILY_V4)
-	for _, r := range routes {
-		m.seeds = append(m.seeds, addressOf(r.Gw))
+	for _, r := range slices.Backward(network.Routes) { // the widest first
+		for _, h := range r.Hops {
+			if h.Device == bridge.Index && !remote(h.Router) && !slices.Contains(m.seeds, h.Router) && len(m.seeds) < maxNeighbours {
+				m.seeds = append(m.seeds, h.Router)
+			}
+		}
 	}
 	if len(own) > 0 {
-		m.seeds = append(m.seeds, hosts...)
+		m.seeds = append(m.seeds, slices.DeleteFunc(slices.Clone(hosts), remote)...)
 	}
-	neighbours, _ := netlink.NeighList(w.index, netlink.FAMILY_V4)
-	for _, n := range neighbours {
-		if len(n.HardwareAddr) == len(MAC{}) && n.State&unix.NUD_NOARP == 0 {
-			m.learn(station{MAC(n.HardwareAddr), addressOf(n.IP)})
+	neighbours := rtnl.Neighbours(bridge.Index)
+	for _, ip := range slices.SortedFunc(maps.Keys(neighbours), netip.Addr.Compare) {
+		if ip.Is4() {
+			m.learn(station{MAC: neighbours[ip], IP: ip})
 		}
 	}
-	m.seeds = slices.DeleteFunc(m.seeds, remote)
-}
-
-func addressOf(ip net.IP) netip.Addr {
-	address, _ := netip.AddrFromSlice(ip)
-	return address.Unmap()
-}
-
-// receive returns the ARP packets that have arrived, at most flood of them.
-func (w *Watch) receive() (list []packet) {
-	var b [packetSize]byte
-	for range flood {
-		n, _, err := unix.Recvfrom(w.socket, b[:], 0)
-		if err != nil {
-			break
-		}
-		list = append(list, decode(b[:n]))
-	}
-	return list
-}
-
-func (w *Watch) send(p packet) {
-	to := &unix.SockaddrLinklayer{Protocol: arpProtocol, Ifindex: w.index, Halen: uint8(len(p.to.mac))}
-	copy(to.Addr[:], p.to.mac[:])
-	_ = unix.Sendto(w.socket, p.encode(), 0, to) // a request that is not sent is not answered
 }

@@ -123,7 +123,7 @@ func stationsOf(v *judge.View) (hosts []netip.Addr, guests []uplink.MAC) {
 	}
 	for _, i := range v.VMs {
 		for _, card := range specs.CardsOf(i.VM) {
-			guests = append(guests, uplink.MAC(card.MAC))
+			guests = append(guests, card.MAC)
 		}
 	}
 	return hosts, guests
