@@ -4,34 +4,29 @@ package paths
 
 import (
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
+
+	"tandem/internal/host/rtnl"
 )
 
-// protocol marks our routes: "ip route show proto 116" lists them.
-const protocol = 116
-
 // routes lists the routes that this host has added, perhaps in an earlier run.
-func (w *Watch) routes() []netlink.Route {
-	family, ours := netlink.FAMILY_V6, w.self[First].Addr()
-	if ours.Is4() {
-		family = netlink.FAMILY_V4
-	}
-	// A host that may not list routes has added none.
-	list, _ := netlink.RouteListFiltered(family, &netlink.Route{Protocol: protocol, Src: ours.AsSlice()}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_SRC)
-	return list
+func (w *Watch) routes() []rtnl.Route {
+	state, _ := rtnl.Current() // a host that may not list routes has added none
+	return slices.DeleteFunc(slices.Clone(state.Own), func(r rtnl.Route) bool {
+		return r.Protocol != rtnl.ProtocolDetour || r.Source != w.self[First].Addr() || len(r.Hops) != 1
+	})
 }
 
-func leadsTo(r netlink.Route, h Host) bool {
-	return len(h) > 1 && r.Dst != nil && r.Dst.IP.Equal(h[First].Addr().AsSlice()) && r.Gw.Equal(h[Second].Addr().AsSlice())
+func leadsTo(r rtnl.Route, h Host) bool {
+	return len(h) > 1 && r.To.Addr() == h[First].Addr() && r.Hops[0].Router == h[Second].Addr()
 }
 
 // routed returns the network that carries the traffic to a host now.
 func (w *Watch) routed(h Host) int {
-	if len(h) > 1 && slices.ContainsFunc(w.routes(), func(r netlink.Route) bool { return leadsTo(r, h) }) {
+	if len(h) > 1 && slices.ContainsFunc(w.routes(), func(r rtnl.Route) bool { return leadsTo(r, h) }) {
 		return Second
 	}
 	return First
@@ -52,12 +47,11 @@ func (w *Watch) route() {
 		if w.sockets[Second] == nil {
 			continue
 		}
-		if at := slices.IndexFunc(surplus, func(r netlink.Route) bool { return leadsTo(r, p.Host) }); at >= 0 {
+		if at := slices.IndexFunc(surplus, func(r rtnl.Route) bool { return leadsTo(r, p.Host) }); at >= 0 {
 			surplus, p.routed = slices.Delete(surplus, at, at+1), true
 			continue
 		}
-		err := netlink.RouteReplace(&netlink.Route{Dst: hostOnly(p.Host[First].Addr()), Gw: p.Host[Second].Addr().AsSlice(), Src: w.self[First].Addr().AsSlice(),
-			LinkIndex: w.sockets[Second].device, Protocol: protocol})
+		err := netlink.RouteReplace(w.detour(p.Host[First].Addr(), rtnl.Hop{Device: w.sockets[Second].device, Router: p.Host[Second].Addr()}))
 		if err != nil {
 			w.troubles[Second] = fmt.Errorf("no route can be added (%w): run the daemon as root, and put the second addresses into one subnet", err)
 			continue
@@ -72,10 +66,10 @@ func (w *Watch) route() {
 		}
 	}
 	for _, r := range surplus {
-		_ = netlink.RouteDel(&r) // the next round that is due tries again
+		_ = netlink.RouteDel(w.detour(r.To.Addr(), r.Hops[0])) // the next round that is due tries again
 	}
 }
 
-func hostOnly(ip netip.Addr) *net.IPNet {
-	return &net.IPNet{IP: ip.AsSlice(), Mask: net.CIDRMask(ip.BitLen(), ip.BitLen())}
+func (w *Watch) detour(to netip.Addr, hop rtnl.Hop) *netlink.Route {
+	return &netlink.Route{Dst: rtnl.Host(to), Gw: hop.Router.AsSlice(), Src: w.self[First].Addr().AsSlice(), LinkIndex: hop.Device, Protocol: rtnl.ProtocolDetour}
 }

@@ -31,6 +31,7 @@ const (
 	source      slot = -16 // the packet's IP addresses
 	destination slot = -32
 	sender      slot = -40 // its source MAC address
+	scratch     slot = -64 // 24 bytes for anything
 )
 
 // Fields of struct __sk_buff.
@@ -134,6 +135,34 @@ func (b *builder) ifEqual(s slot, value []byte, bits int, then func()) {
 func (b *builder) ifIn(s slot, p netip.Prefix, then func()) {
 	b.ifEqual(s, p.Addr().AsSlice(), p.Bits(), then)
 }
+
+// ifAmong tests whether a slot has one of some addresses.
+func (b *builder) ifAmong(s slot, list []netip.Addr, then func()) {
+	const found = asm.R7
+	b.when(func(otherwise string) {
+		b.emit(asm.Mov.Imm(found, 0))
+		for _, ip := range list {
+			b.ifIn(s, only(ip), func() { b.emit(asm.Mov.Imm(found, 1)) })
+		}
+		b.emit(asm.JEq.Imm(found, 0, otherwise))
+	}, then)
+}
+
+// ifDiscovery tests whether a packet is ARP, or a neighbour solicitation or advertisement.
+func (b *builder) ifDiscovery(f family, then func()) {
+	const protocolAt, kindAt, solicitation, advertisement = 20, 54, 135, 136
+	within := func(at int, least, most int32, otherwise string) {
+		b.copyBytes(asm.FnSkbLoadBytes, at, scratch, 1) // after an error the byte is 0
+		b.emit(asm.LoadMem(asm.R0, asm.RFP, int16(scratch), asm.Byte), asm.JLT.Imm(asm.R0, least, otherwise), asm.JGT.Imm(asm.R0, most, otherwise))
+	}
+	b.when(func(otherwise string) {
+		if f != arp {
+			within(protocolAt, unix.IPPROTO_ICMPV6, unix.IPPROTO_ICMPV6, otherwise)
+			within(kindAt, solicitation, advertisement, otherwise)
+		}
+	}, then)
+}
+
 func (b *builder) ifFrom(mac []byte, then func()) { b.ifEqual(sender, mac, 48, then) }
 
 func (b *builder) ifWay(way route.Way, then func()) {
@@ -177,16 +206,27 @@ func (b *builder) redirect(d route.Device) {
 
 // receiveOn makes the frame arrive at a device, addressed to it.
 func (b *builder) receiveOn(d route.Device) {
-	for at, value := range d.MAC {
-		b.emit(asm.StoreImm(asm.RFP, int16(sender)+int16(at), int64(value), asm.Byte))
-	}
+	b.store(sender, d.MAC[:])
 	b.copyBytes(asm.FnSkbStoreBytes, 0, sender, len(d.MAC))
 	b.emit(asm.Mov.Imm(asm.R1, int32(d.Index)), asm.Mov.Imm(asm.R2, unix.BPF_F_INGRESS), asm.FnRedirect.Call())
 	b.exit()
 }
 
-// toNextHop has the kernel find the packet's next hop on a device, and send it there from the device's MAC address.
-func (b *builder) toNextHop(device int) {
-	b.emit(asm.Mov.Imm(asm.R1, int32(device)), asm.Mov.Imm(asm.R2, 0), asm.Mov.Imm(asm.R3, 0), asm.Mov.Imm(asm.R4, 0), asm.FnRedirectNeigh.Call())
+// toNextHop sends the packet to an IPv6 router on a device, from the device's MAC address. Without a router, the kernel finds the
+// next hop on that device, by the server's rules and routes.
+func (b *builder) toNextHop(device int, router netip.Addr) {
+	b.emit(asm.Mov.Imm(asm.R2, 0), asm.Mov.Imm(asm.R3, 0))
+	if router.Is6() {
+		hop := append(binary.NativeEndian.AppendUint32(nil, unix.AF_INET6), router.AsSlice()...) // struct bpf_redir_neigh
+		b.store(scratch, hop)
+		b.emit(asm.Mov.Reg(asm.R2, asm.RFP), asm.Add.Imm(asm.R2, int32(scratch)), asm.Mov.Imm(asm.R3, int32(len(hop))))
+	}
+	b.emit(asm.Mov.Imm(asm.R1, int32(device)), asm.Mov.Imm(asm.R4, 0), asm.FnRedirectNeigh.Call())
 	b.exit()
+}
+
+func (b *builder) store(s slot, value []byte) {
+	for at, c := range value {
+		b.emit(asm.StoreImm(asm.RFP, int16(s)+int16(at), int64(c), asm.Byte))
+	}
 }

@@ -4,6 +4,7 @@ package wiring
 
 import (
 	"fmt"
+	"net/netip"
 
 	"github.com/vishvananda/netlink"
 )
@@ -11,7 +12,7 @@ import (
 // CheckKernel returns why this process could not load the programs. It attaches nothing.
 func CheckKernel() error {
 	b := begin(actionDrop)
-	b.toNextHop(1)
+	b.toNextHop(1, netip.Addr{})
 	program, err := load(b.end())
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, remedyFor(err))

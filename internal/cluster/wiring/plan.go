@@ -11,10 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/host/route"
+	"tandem/internal/host/rtnl"
 )
-
-// maxRoutes bounds the routes that a program knows. It keeps the widest ones, and those of the server's own subnets.
-const maxRoutes = 256
 
 // plan is the wiring that a server's network and the cluster's cards call for.
 type plan struct {
@@ -31,6 +29,19 @@ type guest struct {
 	ip       netip.Addr
 	tap, lan route.Device // zero if there is none
 	onLink   bool
+	tunnel   string // a device other than Ethernet to which a rule sends the guest's packets
+}
+
+func newGuest(network route.Network, c Card, ip netip.Addr) guest {
+	g := guest{Card: c, ip: ip, tap: network.Named(c.Device())}
+	g.lan, g.onLink = network.Uplink(ip)
+	exits := network.Exits(ip)
+	if at := slices.IndexFunc(exits, func(r rtnl.Route) bool { return r.To.Bits() == 0 }); at >= 0 && exits[at].Table != unix.RT_TABLE_MAIN {
+		if d := network.Device(network.LiveHop(exits[at]).Device); !d.Ethernet {
+			g.tunnel = d.Name
+		}
+	}
+	return g
 }
 
 func newPlan(network route.Network, cards []Card) plan {
@@ -41,19 +52,26 @@ func newPlan(network route.Network, cards []Card) plan {
 				p.refused[ip] = err
 				continue
 			}
-			g := guest{Card: c, ip: ip, tap: network.Named(c.Device())}
-			g.lan, g.onLink = network.Uplink(ip)
-			p.guests = append(p.guests, g)
+			p.guests = append(p.guests, newGuest(network, c, ip))
 		}
 	}
-	for _, d := range network.Devices {
-		leadsOut := func(r route.Route) bool { return r.Device == d.Index && r.Router.IsValid() }
-		isLAN := func(g guest) bool { return g.lan.Index == d.Index }
-		isUsed := slices.ContainsFunc(network.Routes, leadsOut) || slices.ContainsFunc(p.guests, isLAN)
-		if d.Ethernet && len(p.guests) > 0 && isUsed {
-			p.uplinks = append(p.uplinks, d)
+	if len(p.guests) == 0 {
+		return p
+	}
+	used := map[int]bool{}
+	noteRouters := func(routes []rtnl.Route) {
+		for _, r := range routes {
+			for _, h := range r.Hops {
+				used[h.Device] = used[h.Device] || h.Router.IsValid()
+			}
 		}
 	}
+	noteRouters(network.Main())
+	for _, g := range p.guests {
+		noteRouters(network.Exits(g.ip))
+		used[g.lan.Index] = true
+	}
+	p.uplinks = slices.DeleteFunc(slices.Clone(network.Devices), func(d route.Device) bool { return !d.Ethernet || !used[d.Index] })
 	return p
 }
 
@@ -61,10 +79,10 @@ func newPlan(network route.Network, cards []Card) plan {
 // first or last address of a subnet. A provider's agent may add the guest's address to a device, but never as its oldest.
 func CheckAddress(network route.Network, ip netip.Addr) error {
 	for _, r := range network.Routes {
-		isSubnet := !r.Router.IsValid() && r.To.Bits() > 0 && r.To.Bits() < 31
+		isSubnet := len(r.Hops) > 0 && !r.HasRouter() && r.To.Bits() > 0 && r.To.Bits() < 31
 		inSubnet := ip.Is4() && isSubnet && r.To.Contains(ip)
 		switch {
-		case r.Router == ip:
+		case slices.ContainsFunc(r.Hops, func(h rtnl.Hop) bool { return h.Router == ip }):
 			return fmt.Errorf("%v is the address of this server's router: give the VM an unused one", ip)
 		case inSubnet && (r.To.Addr() == ip || !r.To.Contains(ip.Next())):
 			return fmt.Errorf("%v is the first or the last address of the subnet %v: give the VM one between those", ip, r.To)
@@ -86,31 +104,86 @@ func (p plan) isUplink(device int) bool {
 	return slices.ContainsFunc(p.uplinks, func(d route.Device) bool { return d.Index == device })
 }
 
-// own lists the server's own addresses. An address that a guest also has belongs to the guest.
-func (p plan) own() (list []netip.Addr) {
-	for _, d := range p.network.Devices {
-		for _, ip := range d.Addresses {
-			if !slices.ContainsFunc(p.guests, func(g guest) bool { return g.ip == ip }) {
-				list = append(list, ip)
+func (p plan) isGuest(ip netip.Addr) bool {
+	return slices.ContainsFunc(p.guests, func(g guest) bool { return g.ip == ip })
+}
+
+// own lists the addresses of one IP version that some devices have. An address that a guest also has belongs to the guest.
+func (p plan) own(devices []route.Device, is4 bool) (list []netip.Addr) {
+	for _, d := range devices {
+		list = append(list, d.Addresses...)
+	}
+	return slices.DeleteFunc(list, func(ip netip.Addr) bool { return ip.Is4() != is4 || p.isGuest(ip) })
+}
+
+// public returns the devices at whose addresses a guest may reach the server: its uplinks. If those have no address, as with unnumbered BGP,
+// the network knows the server by the addresses of its loopback device.
+func (p plan) public(is4 bool) []route.Device {
+	if len(p.own(p.uplinks, is4)) > 0 {
+		return p.uplinks
+	}
+	return slices.DeleteFunc(slices.Clone(p.network.Devices), func(d route.Device) bool { return !d.Loopback })
+}
+
+// sourceFor returns the address from which the server talks to a guest that runs on it, or zero. Linux might choose a private one,
+// which the guest could not answer.
+func (p plan) sourceFor(g guest) (source netip.Addr) {
+	for _, d := range append([]route.Device{g.lan}, p.public(g.ip.Is4())...) {
+		for _, subnet := range d.Subnets {
+			switch ip := subnet.Addr(); {
+			case ip.Is4() != g.ip.Is4() || p.isGuest(ip):
+			case subnet.Contains(g.ip):
+				return ip
+			default:
+				source = cmp.Or(source, ip)
 			}
 		}
+	}
+	return source
+}
+
+// exit is a route as a program knows it.
+type exit struct {
+	to     netip.Prefix
+	device int        // an uplink; 0 drops the packet
+	router netip.Addr // zero if the kernel finds it
+}
+
+// maxExits bounds a program's routes to routers. It keeps the widest ones, and all those of the server's own subnets.
+const maxExits = rtnl.Widest
+
+// exits returns the routes for the packets from a guest's address.
+func (p plan) exits(ip netip.Addr) (list []exit) {
+	routes := p.network.Exits(ip)
+	if at := slices.IndexFunc(routes, func(r rtnl.Route) bool { return r.To.Bits() == 0 }); at >= 0 {
+		routes = routes[:at+1]
+	}
+	routed := slices.DeleteFunc(slices.Clone(routes), func(r rtnl.Route) bool { return !r.HasRouter() })
+	slices.SortStableFunc(routed, func(a, b rtnl.Route) int { return a.To.Bits() - b.To.Bits() })
+	omitted := map[netip.Prefix]bool{}
+	for _, r := range routed[min(len(routed), maxExits):] {
+		omitted[r.To] = true
+	}
+	for _, r := range routes {
+		if !r.HasRouter() || !omitted[r.To] {
+			list = append(list, p.exitOf(r))
+		}
+	}
+	if len(omitted) > 0 && routed[0].To.Bits() > 0 { // a full table of BGP needs no default route, and the kernel knows the rest of it
+		list = append(list, exit{to: netip.PrefixFrom(ip, 0).Masked(), device: p.exitOf(routed[0]).device})
 	}
 	return list
 }
 
-// exits returns the routes of one family that a program has to know.
-func (p plan) exits(is4 bool) []route.Route {
-	list := slices.DeleteFunc(slices.Clone(p.network.Routes), func(r route.Route) bool {
-		return r.To.Addr().Is4() != is4 || r.To.Addr().IsLinkLocalUnicast() || r.To.Addr().IsMulticast()
-	})
-	excess := len(list) - maxRoutes
-	return slices.DeleteFunc(list, func(r route.Route) bool {
-		if excess > 0 && r.Router.IsValid() {
-			excess--
-			return true
-		}
-		return false
-	})
+func (p plan) exitOf(r rtnl.Route) exit {
+	hop := p.network.LiveHop(r)
+	switch isElsewhere := func(h rtnl.Hop) bool { return h.Device != hop.Device }; {
+	case !p.isUplink(hop.Device):
+		return exit{to: r.To}
+	case r.To.Addr().Is6() && slices.ContainsFunc(r.Hops, isElsewhere): // for IPv6, the kernel might pick the router of another device
+		return exit{r.To, hop.Device, hop.Router}
+	}
+	return exit{to: r.To, device: hop.Device}
 }
 
 // routes lets the server itself reach the guests that run on it, and tells a routing daemon what to announce.
@@ -120,13 +193,13 @@ func (p plan) routes() (list []entry) {
 			continue
 		}
 		if g.tap.Up {
-			list = append(list, entry{g.ip, g.tap.Index, unix.RT_TABLE_MAIN, 1})
+			list = append(list, entry{place{g.ip, g.tap.Index, unix.RT_TABLE_MAIN, 1}, p.sourceFor(g)})
 		}
 		if g.tap.Up && g.tap.Carrier && !g.Stuck {
-			list = append(list, entry{g.ip, g.tap.Index, Table, primaryMetric})
+			list = append(list, entry{place: place{g.ip, g.tap.Index, Table, primaryMetric}})
 		}
 		if g.Announced && p.door.Up {
-			list = append(list, entry{g.ip, p.door.Index, Table, entranceMetric})
+			list = append(list, entry{place: place{g.ip, p.door.Index, Table, entranceMetric}})
 		}
 	}
 	return list
@@ -148,6 +221,8 @@ func (g guest) trouble() error {
 	switch {
 	case g.lan.Index == 0:
 		return fmt.Errorf("no Ethernet device has a subnet with %v, or a route to a router of that IP version: check this server's addresses and routes", g.ip)
+	case g.tunnel != "":
+		return fmt.Errorf("an ip rule sends the packets of %v through %s, which is no Ethernet device: give the VM an address that arrives on one", g.ip, g.tunnel)
 	case !g.lan.Carrier:
 		return fmt.Errorf("%s has no carrier: check the cable and the switch port", g.lan.Name)
 	case g.lan.MTU < g.MTU:

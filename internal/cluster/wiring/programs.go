@@ -113,11 +113,13 @@ func (p plan) fromTap(tap route.Device) asm.Instructions {
 		g := guests[at]
 		b.ifFamily(f, func() {
 			b.ifIn(source, only(g.ip), func() {
-				if f != ipv4 { // the guest's answer to an ARP request or a neighbour solicitation
-					b.ifFrom(g.lan.MAC[:], func() { b.redirect(g.lan) })
+				if f != ipv4 { // the gateway speaks to the LAN for the guest
+					b.ifFrom(g.lan.MAC[:], func() { b.ifDiscovery(f, func() { b.redirect(g.lan) }) })
 				}
 				if f != arp {
-					p.leave(b, f, false)
+					p.stay(b, f, false)
+					p.cross(b, f)
+					b.leave(p.exits(g.ip))
 				}
 			})
 			if f != arp {
@@ -140,7 +142,8 @@ func (p plan) fromDoor() asm.Instructions {
 					b.finish(actionDrop)
 				})
 			}
-			p.leave(b, f, true)
+			p.stay(b, f, true)
+			p.leaveBySource(b, f)
 		})
 	}
 	return b.end()
@@ -155,13 +158,10 @@ func (p plan) deliver(b *builder, f family) {
 	}
 }
 
-// leave routes a packet that a guest has sent. The packet can reach this server, the server's guests and its uplinks, but none of
-// the server's other networks.
-func (p plan) leave(b *builder, f family, fromDoor bool) {
-	for _, ip := range p.own() {
-		if ip.Is4() != f.is4 {
-			continue
-		}
+// stay takes those of a guest's packets that are for this server, or for a guest on it. The server's addresses on its other networks
+// are as closed to a guest as those networks are.
+func (p plan) stay(b *builder, f family, fromDoor bool) {
+	for _, ip := range p.own(p.public(f.is4), f.is4) {
 		b.ifIn(destination, only(ip), func() {
 			if guests := p.guestsOf(f); fromDoor && len(guests) > 0 { // the reverse path filter expects the guest on an uplink
 				b.receiveOn(guests[0].lan)
@@ -169,20 +169,46 @@ func (p plan) leave(b *builder, f family, fromDoor bool) {
 			b.finish(actionAccept)
 		})
 	}
-	p.deliver(b, f)
-	if !fromDoor {
-		for _, g := range p.guestsOf(f) {
-			if g.Enters {
-				b.ifIn(destination, only(g.ip), func() { b.tryDevice(p.door) })
-			}
-		}
-		b.ifWay(route.Through, func() { b.tryDevice(p.door) })
-		b.ifWay(route.Everywhere, func() { b.copyTo(p.door) })
+	for _, ip := range p.own(p.network.Devices, f.is4) {
+		b.ifIn(destination, only(ip), func() { b.finish(actionDrop) })
 	}
-	for _, r := range p.exits(f.is4) {
-		b.ifIn(destination, r.To, func() {
-			if p.isUplink(r.Device) {
-				b.toNextHop(r.Device)
+	p.deliver(b, f)
+}
+
+// cross passes a guest's packet to the daemon, if it has to go through another server.
+func (p plan) cross(b *builder, f family) {
+	for _, g := range p.guestsOf(f) {
+		if g.Enters {
+			b.ifIn(destination, only(g.ip), func() { b.tryDevice(p.door) })
+		}
+	}
+	b.ifWay(route.Through, func() { b.tryDevice(p.door) })
+	b.ifWay(route.Everywhere, func() { b.copyTo(p.door) })
+}
+
+// leaveBySource sends the packet of any guest by that guest's routes. Guests with the same routes share their code.
+func (p plan) leaveBySource(b *builder, f family) {
+	var routes [][]exit
+	sources := map[int][]netip.Addr{}
+	for _, g := range p.guestsOf(f) {
+		exits := p.exits(g.ip)
+		at := slices.IndexFunc(routes, func(other []exit) bool { return slices.Equal(other, exits) })
+		if at < 0 {
+			at, routes = len(routes), append(routes, exits)
+		}
+		sources[at] = append(sources[at], g.ip)
+	}
+	for at, exits := range routes {
+		b.ifAmong(source, sources[at], func() { b.leave(exits) })
+	}
+}
+
+// leave sends a guest's packet through an uplink, or drops it.
+func (b *builder) leave(exits []exit) {
+	for _, e := range exits {
+		b.ifIn(destination, e.to, func() {
+			if e.device != 0 {
+				b.toNextHop(e.device, e.router)
 			}
 			b.finish(actionDrop)
 		})

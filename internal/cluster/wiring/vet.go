@@ -33,8 +33,7 @@ func Vet(c route.Config, machines []netip.Addr) (o Opinion) {
 		return o // the wiring reports that
 	}
 	for _, ip := range c.Addresses {
-		g := guest{Card: Card{Config: c}, ip: ip}
-		g.lan, g.onLink = network.Uplink(ip)
+		g := newGuest(network, Card{Config: c}, ip)
 		switch refusal, trouble := CheckAddress(network, ip), g.trouble(); {
 		case refusal != nil:
 			o.Refusal = refusal.Error()
@@ -69,7 +68,9 @@ func strangerAt(network route.Network, g guest, machines []netip.Addr) net.Hardw
 	}
 	mac, known := all[g.ip].HardwareAddr, slices.Clone(machines)
 	for _, r := range network.Routes {
-		known = append(known, r.Router)
+		for _, h := range r.Hops {
+			known = append(known, h.Router)
+		}
 	}
 	if len(mac) == 0 || bytes.Equal(mac, g.lan.MAC[:]) || slices.ContainsFunc(known, func(ip netip.Addr) bool { return bytes.Equal(all[ip].HardwareAddr, mac) }) {
 		return nil

@@ -14,12 +14,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/cilium/ebpf"
@@ -28,6 +28,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/host/route"
+	"tandem/internal/host/rtnl"
 )
 
 // Card is a routed card of the cluster.
@@ -75,6 +76,7 @@ type Server struct {
 	tapless  map[netip.Addr]time.Time // since when a copy has been running without its tap
 	changed  func()
 	unwatch  chan struct{} // nil until there is a card
+	watching atomic.Bool
 }
 
 // New returns a Server that has changed nothing yet. It calls changed when a device comes, goes, or changes its carrier.
@@ -120,26 +122,34 @@ func (s *Server) findLostTaps(p plan, states map[netip.Addr]State) {
 
 // Close closes the door. The filters stay, so the guests that run here keep their network.
 func (s *Server) Close() {
+	s.stopWatching()
+	s.end()
+}
+
+func (s *Server) stopWatching() {
 	if s.unwatch != nil {
 		close(s.unwatch)
 		s.unwatch = nil
 	}
-	s.end()
 }
 
 func (s *Server) watch() error {
-	if s.unwatch != nil {
+	if s.watching.Load() {
 		return nil
 	}
+	s.stopWatching()
 	updates, stop := make(chan netlink.LinkUpdate, 16), make(chan struct{})
 	if err := netlink.LinkSubscribe(updates, stop); err != nil {
 		return fmt.Errorf("watch the network devices: %w", err)
 	}
 	s.unwatch = stop
+	s.watching.Store(true)
 	go func() {
 		for range updates {
 			s.changed()
 		}
+		s.watching.Store(false) // the kernel has dropped a notification, or Close has ended them
+		s.changed()
 	}()
 	return nil
 }
@@ -254,27 +264,27 @@ func prepare(d route.Device) error {
 
 // entry is a route of ours.
 type entry struct {
+	place
+	source netip.Addr
+}
+
+// place is what the kernel tells our routes apart by.
+type place struct {
 	to                    netip.Addr
 	device, table, metric int
 }
 
 func (e entry) route() *netlink.Route {
-	bits := e.to.BitLen()
-	return &netlink.Route{Dst: &net.IPNet{IP: e.to.AsSlice(), Mask: net.CIDRMask(bits, bits)}, LinkIndex: e.device, Table: e.table, Priority: e.metric,
-		Protocol: route.Protocol, Scope: netlink.SCOPE_LINK}
+	return &netlink.Route{Dst: rtnl.Host(e.to), Src: e.source.AsSlice(), LinkIndex: e.device, Table: e.table, Priority: e.metric,
+		Protocol: rtnl.ProtocolGuests, Scope: netlink.SCOPE_LINK}
 }
 
 // keepRoutes adds the routes that are missing before it removes any, so that no address is withdrawn in between.
 func keepRoutes(p plan) map[netip.Addr]error {
-	list, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: route.Protocol}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
-	if err != nil {
-		return nil // the table has changed meanwhile, and the next pass looks again
-	}
 	var have []entry
-	for _, r := range list {
-		if r.Dst != nil {
-			to, _ := netip.AddrFromSlice(r.Dst.IP)
-			have = append(have, entry{to.Unmap(), r.LinkIndex, r.Table, r.Priority})
+	for _, r := range p.network.Own {
+		if r.Protocol == rtnl.ProtocolGuests {
+			have = append(have, entry{place{r.To.Addr(), p.network.LiveHop(r).Device, r.Table, r.Metric}, r.Source})
 		}
 	}
 	wanted, errs := p.routes(), map[netip.Addr]error{}
@@ -290,7 +300,7 @@ func keepRoutes(p plan) map[netip.Addr]error {
 		}
 	}
 	for _, e := range have {
-		if !slices.Contains(wanted, e) {
+		if !slices.ContainsFunc(wanted, func(w entry) bool { return w.place == e.place }) {
 			_ = netlink.RouteDel(e.route()) // it may have gone with its device
 		}
 	}

@@ -4,42 +4,21 @@ package wiring
 
 import (
 	"bytes"
-	"errors"
 	"net/netip"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"tandem/internal/base/tooltest"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
 )
 
 // isolated reports whether the test runs in a network namespace of its own. If not, it runs the test in one.
-func isolated(t *testing.T) bool {
-	const inside = "TANDEM_WIRING_TEST"
-	if os.Getenv(inside) != "" {
-		return true
-	}
-	if os.Getuid() != 0 {
-		t.Skip("making devices needs root")
-	}
-	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), inside+"=1")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	if out, err := cmd.CombinedOutput(); errors.Is(err, unix.EPERM) {
-		t.Skip("no right to make namespaces")
-	} else if err != nil {
-		t.Errorf("%v\n%s", err, out)
-	}
-	return false
-}
+func isolated(t *testing.T) bool { return tooltest.Isolated(t, 0) }
 
 // site is a server whose uplink and whose private network are taps, with the tap of a primary.
 type site struct {
@@ -68,11 +47,7 @@ func newSite(t *testing.T) *site {
 
 func (s *site) ip(line string) string {
 	s.Helper()
-	out, err := exec.Command("ip", strings.Fields(line)...).CombinedOutput()
-	if err != nil {
-		s.Fatalf("ip %s: %v: %s", line, err, out)
-	}
-	return string(out)
+	return tooltest.IP(s, line)
 }
 
 func (s *site) open(name string, mac vswitch.MAC) *os.File {

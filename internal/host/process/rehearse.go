@@ -137,7 +137,8 @@ func (c *running) arrivals() (list []control.Arrival) {
 		for ip, ago := range a.Confirmed {
 			confirmed[ip] = ago.Seconds()
 		}
-		list = append(list, control.Arrival{Address: a.Address, Direct: age(a.Direct), Forwarded: age(a.Forwarded), Confirmed: confirmed, Asked: a.Asked})
+		list = append(list, control.Arrival{Address: a.Address, Direct: age(a.Direct), Forwarded: age(a.Forwarded), Confirmed: confirmed, Asked: a.Asked,
+			SilentRouter: a.SilentRouter})
 	}
 	return list
 }

@@ -48,6 +48,7 @@ type address struct {
 	exit   Mark       // the way back to where the last packet came from
 	probes []datagram // that wait for the guest's answer
 
+	routers           routers
 	uplink            atomic.Pointer[vswitch.MAC]    // of the server on the address's LAN; nil if it has none
 	direct, forwarded atomic.Int64                   // when a packet last came that way, as a time since started; 0 for never
 	asked             atomic.Bool                    // the LAN has asked for it, by ARP or neighbour discovery
@@ -75,7 +76,7 @@ var started = time.Now().Add(-time.Second)
 func newGateway(cfg Config, guest vswitch.MAC, send func(event.Frame)) *gateway {
 	g := &gateway{Config: cfg, guest: guest, send: send}
 	for _, ip := range cfg.Addresses {
-		g.addresses = append(g.addresses, &address{ip: ip, exit: Mark{Way: Everywhere}})
+		g.addresses = append(g.addresses, &address{ip: ip, exit: Mark{Way: Everywhere}, routers: routers{asked: map[netip.Addr]time.Time{}}})
 	}
 	return g
 }
@@ -91,6 +92,9 @@ func (g *gateway) address(ip netip.Addr) *address {
 // toGuest turns a frame from the tap into one for the guest, or reports that there is none. It may change the frame's data.
 func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
 	if a, ok := parseARP(f.Data); ok {
+		if own := g.address(a.Target.IP); own != nil && a.Op == vswitch.ARPReply {
+			own.routers.noteAnswer(a.Sender.IP)
+		}
 		copy(f.Data, g.guest[:])
 		isQuery := a.Op == vswitch.ARPRequest && !g.Has(a.Sender.IP) // the next primary's announcement must not look like an address conflict
 		return f, isQuery && g.noteAsked(a.Target.IP)
@@ -100,6 +104,9 @@ func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
 		return f, false
 	}
 	if kind, target := p.discovery(); kind != 0 {
+		if own := g.address(p.To); own != nil && kind == neighbourAdvertisement {
+			own.routers.noteAnswer(target)
+		}
 		if kind != neighbourSolicitation || !g.noteAsked(target) {
 			return f, false
 		}
@@ -217,11 +224,14 @@ func (g *gateway) answered(ip netip.Addr, asker station) {
 		return
 	}
 	mark, marked := MarkOf(asker.mac)
-	if marked && mark.Way == probing {
+	switch {
+	case marked && mark.Way == probing:
 		g.answerProbes(a)
 		return
-	}
-	if marked { // the question did not say which MAC address it came from
+	case marked && mark.Way == reminding:
+		g.remind(a)
+		return
+	case marked: // the question did not say which MAC address it came from
 		asker.mac = vswitch.Broadcast
 		if ip.Is6() {
 			asker.mac = allNodesMAC
@@ -255,11 +265,18 @@ func (g *gateway) probeToQuery(a *address, probe datagram) (event.Frame, bool) {
 	}
 	probe.data = bytes.Clone(probe.data)
 	a.probes = append(a.probes[max(0, len(a.probes)+1-maxProbes):], probe)
-	asker := station{Mark{Way: probing}.MAC(), netip.MustParseAddr("169.254.0.2")}
+	return event.Frame{Data: g.query(a, probing)}, true
+}
+
+// query builds the gateway's own question for one of the guest's addresses. Each purpose has its own sender, because the guest
+// remembers one MAC address for each.
+func (g *gateway) query(a *address, purpose Way) []byte {
+	last := byte(2 + purpose - probing)
+	asker := station{Mark{Way: purpose}.MAC(), netip.AddrFrom4([4]byte{169, 254, 0, last})}
 	if a.ip.Is6() {
-		asker.ip = netip.MustParseAddr("fe80::2")
+		asker.ip = netip.AddrFrom16([16]byte{0xfe, 0x80, 15: last})
 	}
-	return event.Frame{Data: asker.ask(station{g.guest, a.ip})}, true
+	return asker.ask(station{g.guest, a.ip})
 }
 
 func (g *gateway) answerProbes(a *address) {

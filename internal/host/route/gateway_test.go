@@ -199,7 +199,7 @@ func TestDHCP(t *testing.T) {
 	}{{dhcpv4.MessageTypeDiscover, dhcpv4.MessageTypeOffer, client4}, {dhcpv4.MessageTypeRequest, dhcpv4.MessageTypeAck, guest4}, {dhcpv4.MessageTypeRequest, dhcpv4.MessageTypeNak, client4}} {
 		_, replies := newBench().says(dhcp4(c.ask, c.wanted))
 		m, err := dhcpv4.FromBytes(dataOf(t, replies))
-		if err != nil || m.MessageType() != c.want || c.want != dhcpv4.MessageTypeNak && (addrOf(m.YourIPAddr) != guest4 || addrOf(m.Router()[0]) != ip("192.0.2.51") || len(m.DNS()) != 1) {
+		if err != nil || m.MessageType() != c.want || c.want != dhcpv4.MessageTypeNak && (!m.YourIPAddr.Equal(guest4.AsSlice()) || m.Router()[0].String() != "192.0.2.51" || len(m.DNS()) != 1) {
 			t.Errorf("%v: got %v, %v", c.ask, m.Summary(), err)
 		}
 	}
@@ -212,7 +212,7 @@ func TestDHCP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := m.Options.OneIANA().Options.Addresses(); len(got) != 2 || addrOf(got[0].IPv6Addr) != guest6 || got[0].ValidLifetime == 0 || got[1].ValidLifetime != 0 {
+	if got := m.Options.OneIANA().Options.Addresses(); len(got) != 2 || !got[0].IPv6Addr.Equal(guest6.AsSlice()) || got[0].ValidLifetime == 0 || got[1].ValidLifetime != 0 {
 		t.Errorf("got %v", m.Summary())
 	}
 }

@@ -155,8 +155,21 @@ func (s station) ask(other station) []byte {
 	if s.ip.Is4() {
 		return vswitch.AskARP(s.mac, s.ip.As4(), other.mac, other.ip.As4())
 	}
-	message := slices.Concat([]byte{neighbourSolicitation, 7: 0}, other.ip.AsSlice(), []byte{optionSourceMAC, 1}, s.mac[:])
-	return Packet{s.ip, other.ip, unix.IPPROTO_ICMPV6, message}.frame(other.mac, s.mac)
+	return s.solicit(other.ip, other)
+}
+
+// askAll is ask for a station whose MAC address is not known.
+func (s station) askAll(ip netip.Addr) []byte {
+	if s.ip.Is4() {
+		return s.ask(station{vswitch.Broadcast, ip})
+	}
+	group := SolicitedNode(ip)
+	return s.solicit(ip, station{vswitch.MAC(append([]byte{0x33, 0x33}, group.AsSlice()[12:]...)), group})
+}
+
+func (s station) solicit(target netip.Addr, to station) []byte {
+	message := slices.Concat([]byte{neighbourSolicitation, 7: 0}, target.AsSlice(), []byte{optionSourceMAC, 1}, s.mac[:])
+	return Packet{s.ip, to.ip, unix.IPPROTO_ICMPV6, message}.frame(to.mac, s.mac)
 }
 
 // answer builds the station's answer to such a question. flags are those of a neighbour advertisement.

@@ -4,6 +4,7 @@ package route
 
 import (
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,21 +16,19 @@ import (
 	"tandem/internal/machine/event"
 )
 
-const (
-	// surveyEvery is how soon a port notices that the server's uplink has changed.
-	surveyEvery = 2 * time.Second
-	// maxSkipped is how many frames one Recv drops, so that a flood can't stop the replica's loop.
-	maxSkipped = 256
-)
+// maxSkipped is how many frames one Recv drops, so that a flood can't stop the replica's loop.
+const maxSkipped = 256
 
 // Port is a routed card's end in a replica. It implements world.Network, and its methods are for one goroutine.
 type Port struct {
 	*tap.Tap
+	device  string
 	gateway *gateway
 	wake    func() // nil until Start
 
 	mtu       atomic.Int32
 	advertise atomic.Bool // a router advertisement is due
+	remind    atomic.Bool // the reminders of the LAN are due
 	closed    chan struct{}
 	following sync.WaitGroup
 }
@@ -48,7 +47,7 @@ func Open(cfg Config, guest vswitch.MAC) (*Port, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Port{Tap: t, gateway: newGateway(cfg, guest, t.Send), closed: make(chan struct{})}
+	p := &Port{Tap: t, device: cfg.Device(), gateway: newGateway(cfg, guest, t.Send), closed: make(chan struct{})}
 	p.SetMTU(cfg.MTU)
 	var group membership
 	p.note(network, &group)
@@ -65,15 +64,20 @@ func (p *Port) MTU() int { return int(p.mtu.Load()) }
 // follow keeps up with the server's uplinks until Close.
 func (p *Port) follow(group *membership) {
 	defer group.leave()
-	for {
-		select {
-		case <-p.closed:
-			return
-		case <-time.After(surveyEvery):
-		}
+	for p.awaitTurn() {
 		if network, err := Survey(); err == nil {
 			p.note(network, group)
 		}
+	}
+}
+
+// awaitTurn waits until the next turn begins, which is any primary's. It reports false after Close.
+func (p *Port) awaitTurn() bool {
+	select {
+	case <-p.closed:
+		return false
+	case <-time.After(turnTime - time.Duration(time.Now().UnixNano())%turnTime):
+		return true
 	}
 }
 
@@ -122,18 +126,32 @@ func (p *Port) Start(loop *tap.Loop) error {
 	}
 	p.AwaitState(true)
 	p.wake = loop.Wake
-	p.following.Go(func() {
-		for pause := time.Duration(0); ; pause = advertiseEvery {
-			select {
-			case <-p.closed:
-				return
-			case <-time.After(pause):
-				p.advertise.Store(true)
-				loop.Wake()
-			}
-		}
-	})
+	p.advertise.Store(true)
+	p.wake()
+	p.following.Go(p.repeat)
 	return nil
+}
+
+// repeat tells the replica's loop when the guest needs a router advertisement, and the LAN a reminder.
+func (p *Port) repeat() {
+	g, began := p.gateway, time.Now()
+	for advertised := began; p.awaitTurn(); {
+		now := time.Now()
+		if now.Sub(advertised) >= advertiseEvery {
+			advertised = now
+			p.advertise.Store(true)
+			p.wake()
+		}
+		isUnheard := func(a *address) bool { return a.routers.silent(now).IsValid() }
+		calm := now.Sub(began) > eagerTime && !slices.ContainsFunc(g.addresses, isUnheard)
+		if network, err := Survey(); err == nil && network.hasTurn(p.device, now, calm) {
+			for _, a := range g.addresses {
+				a.routers.survey(network, a.ip)
+			}
+			p.remind.Store(true)
+			p.wake()
+		}
+	}
 }
 
 // Send implements world.Network.
@@ -153,6 +171,10 @@ func (p *Port) Recv() (f event.Frame, ok bool) {
 		p.advertise.Store(false)
 		g.MTU = p.MTU()
 		g.advertise()
+	}
+	if p.remind.Load() {
+		p.remind.Store(false)
+		g.askForReminders()
 	}
 	if len(g.replies) > 0 {
 		f.Data, g.replies = g.replies[0], g.replies[1:]
@@ -177,6 +199,7 @@ type Arrival struct {
 	Direct, Forwarded time.Duration
 	Confirmed         map[netip.Addr]time.Duration // by the machine that has got the answer to its probe
 	Asked             bool                         // the LAN has asked for the address
+	SilentRouter      netip.Addr                   // a router on that LAN that has not answered this primary, and may still send to another server
 }
 
 // Arrivals returns an entry for each of the guest's addresses. Any goroutine may call it.
@@ -194,7 +217,7 @@ func (p *Port) Arrivals() (list []Arrival) {
 		for _, c := range a.confirmations() {
 			confirmed[c.by] = time.Since(c.at)
 		}
-		list = append(list, Arrival{a.ip, age(direct), age(forwarded), confirmed, a.asked.Load()})
+		list = append(list, Arrival{a.ip, age(direct), age(forwarded), confirmed, a.asked.Load(), a.routers.silent(time.Now())})
 	}
 	return list
 }

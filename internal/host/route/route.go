@@ -17,7 +17,7 @@
 //
 // The gateway never answers for the guest by itself. The LAN's ARP requests and the daemons' probes go to the guest, and the
 // gateway only rewrites the answers. Those answers are outputs, so the Output Rule keeps an old primary from attracting the
-// address's traffic again.
+// address's traffic again. The same holds for the reminders with which a primary keeps announcing the address (reminders.go).
 package route
 
 import (
@@ -44,7 +44,8 @@ const (
 	Everywhere            // leaves here, and also through the other servers if the network may insist on one of them
 	Returned              // has reached a primary that has handed over, and goes on to its successor
 	Passed                // comes from a guest on another server, and says nothing about the network
-	probing               // is the gateway's question to the guest
+	probing               // is the gateway's question to the guest, for a probe
+	reminding             // is its question before it announces the guest again
 )
 
 // ServerID stands for a server's name in a Mark.
