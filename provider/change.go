@@ -14,7 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // change is the difference between a VM's state and its plan. Planning and applying draw the same conclusions from it.
@@ -52,9 +52,9 @@ func (c change) live(s setting) bool {
 	case "second_cdrom":
 		return from.SecondCDROM != "" && to.SecondCDROM != ""
 	case "network":
-		return known(c.to.values[s.name]) && slices.EqualFunc(vmspec.Cards(from), vmspec.Cards(to), func(a, b site.Card) bool {
+		return known(c.to.values[s.name]) && slices.EqualFunc(vmspec.Cards(from), vmspec.Cards(to), func(a, b nic.Card) bool {
 			a.Down = b.Down
-			return a == b
+			return a.String() == b.String()
 		})
 	}
 	return s.JSON == "memory_target"

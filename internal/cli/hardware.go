@@ -10,7 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 	"tandem/internal/image"
 	"tandem/internal/image/importer"
 )
@@ -52,7 +52,7 @@ func (h *hardwareFlags) parse(f *pflag.FlagSet) (out image.Hardware, err error) 
 		return out, nil
 	}
 	for _, text := range h.macs {
-		mac, err := site.ParseMAC(text)
+		mac, err := nic.ParseMAC(text)
 		if err != nil {
 			return out, fmt.Errorf("--mac %s: %w", text, err)
 		}

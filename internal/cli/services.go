@@ -21,7 +21,7 @@ import (
 	"tandem/internal/base/certs"
 	"tandem/internal/cli/assemble"
 	"tandem/internal/host"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 	"tandem/internal/services/netswitch"
 )
 
@@ -172,9 +172,9 @@ func switchConfig(subnet string, leases, forwards []string) (cfg netswitch.Confi
 		if err != nil {
 			return cfg, fmt.Errorf("--lease %s: give VM=ADDRESS, for instance web=10.77.0.2", l)
 		}
-		mac, notMAC := site.ParseMAC(name)
+		mac, notMAC := nic.ParseMAC(name)
 		if notMAC != nil || !strings.Contains(name, ":") { // with hyphens or dots it could be a VM's name
-			mac = site.MAC(name, assemble.NetworkIndex)
+			mac = nic.MAC(name, assemble.NetworkIndex)
 		}
 		cfg.Leases = append(cfg.Leases, netswitch.Lease{MAC: mac, IP: addr})
 	}

@@ -187,13 +187,13 @@ func (s *shell) remote(v client.VMInfo) (*guest, error) {
 		return nil, fmt.Errorf("%s is not running (%s): run tandem start %s", v.Name, v.Status, v.Name)
 	}
 	g := &guest{name: v.Name, alias: fmt.Sprintf("%s-%x.tandem", v.Name, v.Made.Unix())} // its disk has the keys
-	network := vmspec.FirstNetwork(v.Spec)
-	address, isSwitch := strings.CutPrefix(network, "switch:")
+	first := vmspec.FirstCard(v.Spec)
+	address, isSwitch := first.Switch()
 	seen := v.Address
 	card, routed := vmspec.Route(v.Spec)
 	if routed {
 		seen, isSwitch = card.Addresses[0].String(), false
-	} else if !isSwitch && !strings.HasPrefix(network, "tap:") {
+	} else if !first.Shared() {
 		return nil, fmt.Errorf("%s has no network: use tandem console %s, or shut it down and give it one with tandem set --network", v.Name, v.Name)
 	}
 	text := cmp.Or(s.address, seen)

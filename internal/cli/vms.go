@@ -18,7 +18,7 @@ import (
 	"tandem/internal/cli/assemble"
 	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 	"tandem/internal/image"
 )
 
@@ -100,7 +100,7 @@ func createCommand() *cobra.Command {
 			for range min(int(drives), free) {
 				s.Disks = append(s.Disks, vmspec.NewDrive(*s))
 			}
-			if err := wait.check(vmspec.FirstNetwork(*s)); err != nil {
+			if err := wait.check(vmspec.FirstCard(*s)); err != nil {
 				return err
 			}
 			if s.Image != "" {
@@ -213,7 +213,7 @@ func sizeOf(flag, text string) (uint64, error) {
 
 // printCards prints a line for each network card of a cluster's VM, and then their MAC addresses.
 func printCards(w io.Writer, name string, s client.Spec) {
-	cards := site.WithMACs(vmspec.Cards(s), site.MAC(name, assemble.NetworkIndex))
+	cards := nic.WithMACs(vmspec.Cards(s), nic.MAC(name, assemble.NetworkIndex))
 	if len(cards) == 0 {
 		fmt.Fprintf(w, "network\t%s\n", s.Network)
 	}

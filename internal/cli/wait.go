@@ -14,6 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 )
 
 // portWait has a command wait until a VM's service answers.
@@ -28,8 +29,8 @@ func (p *portWait) add(f *pflag.FlagSet) {
 }
 
 // check refuses a VM that no port can be reached of.
-func (p *portWait) check(network string) error {
-	if p.port != 0 && (network == "" || network == "none") {
+func (p *portWait) check(first nic.Card) error {
+	if p.port != 0 && first.Kind() == nic.KindNone {
 		return usageError{errors.New("--wait-port needs a VM with a network: give --network")}
 	}
 	return nil
@@ -84,7 +85,7 @@ func startCommand() *cobra.Command {
 		if wait.port != 0 {
 			v, err := daemon.VM(ctx, list[0])
 			if err == nil {
-				err = wait.check(vmspec.FirstNetwork(v.Spec))
+				err = wait.check(vmspec.FirstCard(v.Spec))
 			}
 			if err != nil {
 				return err

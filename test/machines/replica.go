@@ -19,6 +19,7 @@ import (
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/replica/report"
 	"tandem/internal/host/control"
+	"tandem/internal/host/nic"
 	"tandem/internal/host/site"
 )
 
@@ -105,7 +106,7 @@ func (r *Replica) boot() {
 		r.end(control.Result{End: control.EndFailed, Why: err.Error()})
 		return
 	}
-	r.epoch, r.Guest = first-1, Guest{Writes: binary.BigEndian.Uint64(content), LinkDown: slices.ContainsFunc(vmspec.Cards(r.Spec), func(c site.Card) bool { return c.Down })}
+	r.epoch, r.Guest = first-1, Guest{Writes: binary.BigEndian.Uint64(content), LinkDown: slices.ContainsFunc(vmspec.Cards(r.Spec), func(c nic.Card) bool { return c.Down })}
 	r.claim(func() {
 		r.change(control.Solo, control.Record{})
 		r.Machine.cluster.world.Boot(r)

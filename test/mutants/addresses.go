@@ -23,7 +23,7 @@ var ofAddresses = []mutant{
 	{"addresses: a standard agent gets any parameter", "internal/cluster/ocf/ocf.go",
 		`s.address != "" &&`, "false &&", "./internal/cluster/ocf", "TestCheck", ""},
 	{"addresses: a clone takes the address", "internal/cluster/specs/cards.go",
-		"c.Route(); routed {", "c.Route(); routed && false {", "./internal/cluster/specs", "TestCopiesLoseTheRoute", ""},
+		"== nic.OwnAddresses {", "== nic.OwnAddresses && false {", "./internal/cluster/specs", "TestCopiesLoseTheRoute", ""},
 	{"addresses: a server is safe to switch off while its call may still land", "internal/cluster/arrival/arrival.go",
 		" || now-st.Away >= providerTime)", " || true)", "./internal/cluster/arrival", "TestStays", ""},
 	{"addresses: an answer ignores the server that the request has entered at", "internal/host/route/gateway.go",

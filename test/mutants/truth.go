@@ -16,7 +16,7 @@ var ofStatus = []mutant{
 		`if !barred && (r.shownBy`, `if false && (r.shownBy`, "./test/truth", "TestRareFaults/barred", ""},
 	{"status: no third party decides which server is cut off", "internal/cluster/judge/lan.go",
 		`if f.Unsuccessful() && ev.otherHost(o, better) != nil {`, `if false && ev.otherHost(o, better) != nil {`, "./test/truth", "TestRareFaults/own-tags", ""},
-	{"status: test frames ignore the guest's own tags", "internal/cluster/judge/lan.go",
+	{"status: test frames ignore the guest's own tags", "internal/cluster/judge/tap.go",
 		`frames := o.find(client.TestFrames, in)`, `frames := o.find(client.TestFrames, registry.Segment{Card: in.Card})`, "./test/truth", "TestRareFaults/own-tags", ""},
 	{"status: a second owner of the guest's address goes unnoticed", "internal/cluster/judge/guest.go",
 		`ev.duplicateRule(), `, ``, "./test/truth", "TestRareFaults/duplicate", ""},

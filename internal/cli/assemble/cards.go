@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 	"tandem/internal/host/route"
 	"tandem/internal/host/site"
 	"tandem/internal/host/tap"
@@ -20,27 +21,27 @@ import (
 const etherMTU = 1500
 
 // cards returns the VM's network cards, each with its MAC address.
-func (v *Settings) cards() []site.Card {
-	return site.WithMACs(vmspec.Cards(v.Spec), cmp.Or(v.mac, site.MAC(v.Name, NetworkIndex)))
+func (v *Settings) cards() []nic.Card {
+	return nic.WithMACs(vmspec.Cards(v.Spec), cmp.Or(v.mac, nic.MAC(v.Name, NetworkIndex)))
 }
 
 // addNetwork adds the network cards.
 func (v *Settings) addNetwork(o *VM) error {
 	cards := v.cards()
-	if len(v.Forwards) > 0 && !slices.ContainsFunc(cards, func(c site.Card) bool { return c.Network == "user" }) {
+	if len(v.Forwards) > 0 && !slices.ContainsFunc(cards, func(c nic.Card) bool { return c.Kind() == nic.KindUser }) {
 		return usageError{errors.New("--forward works only with --network user: use tandem switch --forward for a switch; a tap device needs no forwarding")}
 	}
 	for i, c := range cards {
-		if slices.ContainsFunc(cards[:i], func(other site.Card) bool { return other.MAC == c.MAC }) {
+		if slices.ContainsFunc(cards[:i], func(other nic.Card) bool { return other.MAC == c.MAC }) {
 			return usageError{fmt.Errorf("two network cards have the MAC address %v: give each card its own", c.MAC)}
 		}
-		slot := site.Slot{Network: c.Network, MAC: c.MAC, VLAN: c.VLAN}
+		slot := site.Slot{Network: c.Network(), MAC: c.MAC, VLAN: c.VLAN}
 		for _, f := range v.Forwards {
-			fw, err := parseForward(f, site.GuestAddress())
+			fw, err := parseForward(f, nic.UserAddress)
 			if err != nil {
 				return usageError{err}
 			}
-			if c.Network == "user" {
+			if c.Kind() == nic.KindUser {
 				slot.Forwards = append(slot.Forwards, fw)
 			}
 		}
@@ -51,7 +52,7 @@ func (v *Settings) addNetwork(o *VM) error {
 }
 
 // mtuOf is what the guest's driver must be told, 0 for its own choice.
-func mtuOf(c site.Card) int {
+func mtuOf(c nic.Card) int {
 	if cfg, isTap := c.Tap(); isTap {
 		if mtu := tap.DeviceMTU(cfg); mtu != etherMTU {
 			return mtu
@@ -88,9 +89,9 @@ func (v *Settings) reconnect(devices []machine.Device) ([]site.Slot, error) {
 				return nil, usageError{fmt.Errorf("--network %v: a resumed card keeps its model and the state of its link: leave out model= and link=", given[i])}
 			}
 			slot = net.Slots[i]
-			holdMAC(site.Card{Network: slot.Network, MAC: d.MAC})
+			holdMAC(nic.Card{MAC: d.MAC}.On(slot.Network))
 		} else if i > 0 {
-			slot.Network = "none"
+			slot.Network = nic.None{}
 		}
 		slot.MAC = d.MAC
 		slots = append(slots, slot)

@@ -13,7 +13,7 @@ import (
 
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 	"tandem/internal/image"
 )
 
@@ -22,7 +22,7 @@ const NetworkIndex = 0
 
 // shared reports a network on which others see a MAC address that is derived from the VM's.
 func (v *Settings) shared() bool {
-	return slices.ContainsFunc(vmspec.Cards(v.Spec), func(c site.Card) bool { return c.Shared() && c.MAC == [6]byte{} })
+	return slices.ContainsFunc(vmspec.Cards(v.Spec), func(c nic.Card) bool { return c.Shared() && c.MAC == [6]byte{} })
 }
 
 // chooseMAC gives a VM of tandem run its MAC address. It follows from --name, as for any VM.
@@ -33,9 +33,9 @@ func (v *Settings) shared() bool {
 // address: it keeps it unless another VM of this host has it as it starts. From then on it has its
 // own, which a file remembers.
 func (v *Settings) chooseMAC(img *image.Image, named bool) {
-	v.mac = site.MAC(v.Name, NetworkIndex)
+	v.mac = nic.MAC(v.Name, NetworkIndex)
 	for i, c := range v.cards() {
-		if named || c == vmspec.Cards(v.Spec)[i] { // its address is given
+		if named || c.MAC == vmspec.Cards(v.Spec)[i].MAC { // its address is given
 			holdMAC(c)
 		}
 	}
@@ -43,17 +43,17 @@ func (v *Settings) chooseMAC(img *image.Image, named bool) {
 		return
 	}
 	place := v.place(img)
-	own := site.MAC(place, 0)
+	own := nic.MAC(place, 0)
 	first := (img == nil || img.Manifest.DiskTime.IsZero()) && !hasOwn(own)
-	if first && (!v.shared() || site.HoldMAC(v.mac)) {
+	if first && (!v.shared() || nic.HoldMAC(v.mac)) {
 		if v.shared() {
-			site.HoldMAC(own) // so that a second one of this place is known as such
+			nic.HoldMAC(own) // so that a second one of this place is known as such
 		}
 		return
 	}
 	for i := 0; ; i++ {
-		v.mac = site.MAC(place, i)
-		if !v.shared() || i == 255 || site.HoldMAC(v.mac) {
+		v.mac = nic.MAC(place, i)
+		if !v.shared() || i == 255 || nic.HoldMAC(v.mac) {
 			if first && i == 0 {
 				noteOwn(own)
 			}
@@ -66,8 +66,8 @@ func (v *Settings) chooseMAC(img *image.Image, named bool) {
 }
 
 // holdMAC tells of another VM with an address that is given.
-func holdMAC(c site.Card) {
-	if c.Shared() && !site.HoldMAC(c.MAC) {
+func holdMAC(c nic.Card) {
+	if c.Shared() && !nic.HoldMAC(c.MAC) {
 		fmt.Fprintf(os.Stderr, "tandem: another VM on this host also has the MAC address %v: give one of them a different --name, or keep them on separate networks, or choose another address with mac=\n", c.MAC)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 	"tandem/internal/image"
 )
 
@@ -34,7 +34,7 @@ func TestMACOfUnnamed(t *testing.T) {
 		t.Errorf("the copy has %x too", first)
 	}
 	named := Settings{Name: fmt.Sprint("web", os.Getpid()), Spec: client.Spec{Network: "switch:./s"}}
-	if named.chooseMAC(mail, true); named.mac != site.MAC(named.Name, 0) {
+	if named.chooseMAC(mail, true); named.mac != nic.MAC(named.Name, 0) {
 		t.Errorf("with a name it has %x", named.mac)
 	}
 }
@@ -45,11 +45,11 @@ func TestMACOfOldImage(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	img := &image.Image{Dir: t.TempDir()}
 	old := Settings{Name: fmt.Sprint("vm", os.Getpid()), Spec: client.Spec{Network: "user"}}
-	common := site.MAC(old.Name, 0)
+	common := nic.MAC(old.Name, 0)
 	if old.chooseMAC(img, false); old.mac != common {
 		t.Errorf("it has %x", old.mac)
 	}
-	site.HoldMAC(common)
+	nic.HoldMAC(common)
 	beside := old
 	beside.Spec.Network = "tap:t0"
 	beside.chooseMAC(img, false)

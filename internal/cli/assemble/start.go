@@ -14,8 +14,8 @@ import (
 
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 	"tandem/internal/host/ram"
-	"tandem/internal/host/site"
 	"tandem/internal/image"
 	"tandem/internal/machine"
 	"tandem/internal/services/netswitch"
@@ -106,8 +106,8 @@ func (o *VM) openSSH(img *image.Image) {
 	}
 	l.Close()
 	for i := range o.Slots {
-		if s := &o.Slots[i]; s.Network == "user" {
-			s.Forwards = append(s.Forwards, netswitch.Forward{Host: path, Guest: netip.AddrPortFrom(site.GuestAddress(), SshPort)})
+		if s := &o.Slots[i]; s.Network != nil && s.Network.Kind() == nic.KindUser {
+			s.Forwards = append(s.Forwards, netswitch.Forward{Host: path, Guest: netip.AddrPortFrom(nic.UserAddress, SshPort)})
 		}
 	}
 }

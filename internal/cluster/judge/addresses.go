@@ -13,7 +13,7 @@ import (
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // addressRules find where a VM's routed addresses arrive, and what is wrong with their agents.
@@ -95,7 +95,7 @@ func isSilentAt(s *registry.Snapshot, v client.VM, address netip.Addr) (silent, 
 	if report == nil || report.Evidence[v.Name].Owner != claim.Owner {
 		return false, false
 	}
-	card := slices.IndexFunc(vmspec.Cards(v.Spec), func(c site.Card) bool { _, routed := c.Route(); return routed })
+	card := slices.IndexFunc(vmspec.Cards(v.Spec), func(c nic.Card) bool { return slices.Contains(c.Network().Addresses(), address) })
 	f := report.Evidence[v.Name].Find(client.TestAddress, registry.Segment{Card: card})
 	unanswered := f.Result == client.Failed || f.Result == client.Ignored
 	answersOnlyElsewhere := f.Passes() && !slices.Contains(f.Answering, address)

@@ -4,7 +4,6 @@ package judge
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"tandem/client"
@@ -96,7 +95,7 @@ func (ev *vmEvidence) takeoverRules(o *observer) (list []condition.Finding) {
 	}
 	for _, in := range ev.segments {
 		subject := o.name + " " + segmentName(in)
-		switch a := ev.takeoverIn(o, in); a.Doubt {
+		switch a := ev.rules(in.Card).takeover(o, in); a.Doubt {
 		case client.DoubtStarting:
 			add(condition.BackupUntested, o.name, untested, "")
 		case client.DoubtPending:
@@ -104,11 +103,9 @@ func (ev *vmEvidence) takeoverRules(o *observer) (list []condition.Finding) {
 		case client.DoubtTakeover:
 			add(condition.TakeoverUnproven, subject, "may be cut off from "+ev.lanName(in), a.Detail)
 		case client.DoubtUnrehearsed:
-			add(condition.Unrehearsed, subject, "can't test its way to "+ev.lanName(in), a.Detail)
-			if ev.isRouted(in) {
-				f := &list[len(list)-1]
-				f.Summary, f.Variant = "nothing shows that the network would follow the guest to "+o.name, condition.OnRoutedCard
-			}
+			f := condition.Finding{Kind: condition.Unrehearsed, Subject: subject, Host: o.name, Evidence: a.Detail}
+			f.Summary, f.Variant = ev.rules(in.Card).unrehearsed(o.name, in)
+			list = append(list, f)
 		}
 	}
 	return list
@@ -123,27 +120,7 @@ func (ev *vmEvidence) takeoverProof(o *observer) condition.Takeover {
 		}
 	}
 	for _, in := range ev.segments {
-		checked = older(checked, ev.takeoverIn(o, in).Checked)
+		checked = older(checked, ev.rules(in.Card).takeover(o, in).Checked)
 	}
 	return condition.Takeover{Host: o.name, Answer: yes("the backup on "+o.name+" passes its rehearsals", checked)}
-}
-
-// takeoverIn says whether the guest would be reached in a segment if it ran on a host.
-func (ev *vmEvidence) takeoverIn(o *observer, in registry.Segment) client.Answer {
-	if ev.isRouted(in) {
-		return ev.routedTakeover(o, in)
-	}
-	a := ev.attachment(o, in)
-	_, seen := ev.proofOfReach(in)
-	neverPassed := o.find(client.TestFrames, in).At.IsZero() || slices.Contains(ev.proof.Suspects, o.name)
-	unheard := ev.primary.find(client.TestAddress, in).Proven() && o.find(client.TestAddress, in).Unsuccessful()
-	switch {
-	case a.Doubt == client.DoubtPending && neverPassed:
-		a.Doubt = client.DoubtStarting
-	case a.Doubt == client.DoubtPath:
-		a.Doubt = client.DoubtTakeover
-	case a.Verdict == client.Yes && seen && unheard:
-		a = unknown(client.DoubtTakeover, "it does not hear the guest, although others do, so its switch port may filter MAC addresses")
-	}
-	return a
 }

@@ -14,7 +14,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // guestRules find out whether the guest itself works, whatever lies between it and its clients.
@@ -146,7 +146,7 @@ func (ev *vmEvidence) addressRule() []condition.Finding {
 		return []condition.Finding{{Kind: condition.AddressChanged, Summary: summary}}
 	}
 	checked := len(ev.serviceChecks()) > 0
-	unplugged := slices.IndexFunc(ev.cards, func(c site.Card) bool { return c.Down })
+	unplugged := slices.IndexFunc(ev.cards, func(c nic.Card) bool { return c.Down })
 	switch {
 	case ev.servesOverLAN().Verdict == client.Yes: // a guest that serves may still ignore the hosts' ARP requests
 	case len(a.lost) > 0:
@@ -176,14 +176,10 @@ func (ev *vmEvidence) addressRule() []condition.Finding {
 	return nil
 }
 
-func isConnected(c site.Card) bool { return c.Network != "none" && !c.Down }
+func isConnected(c nic.Card) bool { return c.Kind() != nic.KindNone && !c.Down }
 
 // isAsked reports whether the hosts can ask the guest for its addresses on a card.
-func isAsked(c site.Card) bool {
-	_, has := c.Bridge()
-	_, routed := c.Route()
-	return (has || routed) && !c.Down
-}
+func isAsked(c nic.Card) bool { return len(ownPaths(c.Network())) > 0 && !c.Down }
 
 func joinAddresses(list []netip.Addr) string {
 	var texts []string

@@ -194,7 +194,7 @@ func (ev *vmEvidence) rememberSuspects(p *registry.Proof, r reach) {
 		if o != ev.primary {
 			worst = yes("", ev.now)
 			for _, in := range ev.segments {
-				if a := ev.takeoverIn(o, in); condition.Badness(a) > condition.Badness(worst) {
+				if a := ev.rules(in.Card).takeover(o, in); condition.Badness(a) > condition.Badness(worst) {
 					worst = a
 				}
 			}

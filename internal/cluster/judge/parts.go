@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 )
 
@@ -116,14 +117,12 @@ func (sv Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Compo
 
 // network lists a VM's switch, or the bridge or uplink on the host of each copy.
 func (sv Survey) network(i *client.VMInfo, f Facts) (list []client.Component) {
-	for _, address := range specs.ServersOf(i.Spec, site.Card.SwitchServer) {
-		list = append(list, sv.serverFor(i, client.KindSwitch, address))
-	}
-	for _, bridge := range specs.ServersOf(i.Spec, site.Card.Bridge) {
-		list = append(list, sv.onEachHost(i, f, client.Component{Kind: client.KindBridge, Name: bridge})...)
-	}
-	for _, t := range UplinksOf(i.Spec) {
-		list = append(list, sv.onEachHost(i, f, client.Component{Kind: t.Kind, Name: t.Name})...)
+	for _, p := range vmspec.Paths(i.Spec) {
+		if client.LeadsToLAN(p.Kind) {
+			list = append(list, sv.onEachHost(i, f, client.Component{Kind: p.Kind, Name: p.Name})...)
+		} else {
+			list = append(list, sv.serverFor(i, p.Kind, p.Name))
+		}
 	}
 	return list
 }

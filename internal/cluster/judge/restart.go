@@ -126,7 +126,7 @@ func (ev *vmEvidence) whyReboot(list client.Conditions) string {
 			return other.Kind == condition.CheckFailing && other.Subject == c.name
 		})
 		// A reboot does not help a guest whose DHCP server is down. On a routed card, tandem is that server.
-		mayLackDHCP := !ev.isRouted(f.Segment()) && list.Has(condition.GuestSilent, condition.NoAddress)
+		mayLackDHCP := len(ev.network(f.Card).Addresses()) == 0 && list.Has(condition.GuestSilent, condition.NoAddress)
 		if len(failing) > 0 && f.Result == client.Failed && !mayLackDHCP {
 			return failing[0].Text()
 		}

@@ -12,61 +12,52 @@ import (
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 	"tandem/internal/host/route"
 )
 
-// A routed card has no test frames, because only the primary's server may send from the guest's address. Each server checks
-// its own uplink instead, and the other machines ask the guest with full-sized probes that take the clients' path.
-
-var routedSuspects = fmt.Sprintf(", so its address may be wrong or lack BGP or an agent, or a firewall drops UDP port %d or full-sized packets", route.ProbePort)
-
-// UplinksOf lists what each server has to check for a VM's routed card.
-func UplinksOf(s client.Spec) (list []Target) {
-	cfg, _ := vmspec.Route(s)
-	for _, ip := range cfg.Addresses {
-		list = append(list, Target{Kind: client.KindUplink, Name: "for " + ip.String(), Address: ip.String()})
-	}
-	return list
+// routedRules are the cardRules of a routed card. It has no test frames, because only the primary's server may send from the
+// guest's address. Each server checks its own uplink instead, and the other machines ask the guest with full-sized probes that take
+// the clients' path.
+type routedRules struct {
+	*vmEvidence
+	card nic.Routed
 }
 
-func (ev *vmEvidence) isRouted(in registry.Segment) bool {
-	if in.Card < 0 || in.Card >= len(ev.cards) {
-		return false
-	}
-	_, routed := ev.cards[in.Card].Route()
-	return routed
+func (routedRules) networkName(registry.Segment) string { return "the network" }
+
+func (ev routedRules) device() (name, toCheck string) {
+	return ev.card.Config.Device(), "that the network lets that host use the guest's address"
 }
 
-// uplinkTrouble returns why a server can't connect the routed card.
-func (ev *vmEvidence) uplinkTrouble(host string) string {
-	for _, target := range UplinksOf(ev.vm.Spec) {
-		if trouble := ev.checks[client.Subject(target.Kind, target.Name)][host].Trouble; trouble != "" {
-			return trouble
-		}
-	}
-	return ""
+func (ev routedRules) thirdParty(in registry.Segment) (f registry.Finding, fails bool, causes string) {
+	f = ev.primary.find(client.TestWitness, in)
+	return f, f.Unsuccessful(), fmt.Sprintf("its address may be wrong or lack BGP or an agent, or a firewall drops UDP port %d or full-sized packets", route.ProbePort)
 }
 
-// routedAttachment says whether a machine reaches the network of the routed card.
-func (ev *vmEvidence) routedAttachment(o *observer, in registry.Segment) client.Answer {
-	if trouble := ev.uplinkTrouble(o.name); trouble != "" {
+func (routedRules) unrehearsed(host string, _ registry.Segment) (string, condition.Variant) {
+	return "nothing shows that the network would follow the guest to " + host, condition.OnRoutedCard
+}
+
+func (ev routedRules) attachment(o *observer, in registry.Segment) client.Answer {
+	if trouble := ev.pathTrouble(o.name, in.Card); trouble != "" {
 		return no(trouble)
 	}
 	if o.find(client.TestNeighbour, in).Result != "" && ev.isWorseAttached(o, in) {
 		return no("no machine answers through its uplink, although one answers another server: check its cable and its switch port")
 	}
-	unchecked := func(target Target) bool {
-		_, checked := ev.checks[client.Subject(target.Kind, target.Name)][o.name]
+	unchecked := func(p nic.Path) bool {
+		_, checked := ev.checks[client.Subject(p.Kind, p.Name)][o.name]
 		return !checked
 	}
-	if slices.ContainsFunc(UplinksOf(ev.vm.Spec), unchecked) {
+	if slices.ContainsFunc(ev.card.Paths(), unchecked) {
 		return unknown(client.DoubtPending, "it has not checked its uplink yet")
 	}
 	return yes("", ev.now)
 }
 
-// routedCutOff finds a guest that answers its own host and nobody else. A single machine that gets no answer may be at fault itself, so two must agree.
-func (ev *vmEvidence) routedCutOff(in registry.Segment) (reach, bool) {
+// cutOff finds a guest that answers its own host and nobody else. A single machine that gets no answer may be at fault itself, so two must agree.
+func (ev routedRules) cutOff(in registry.Segment) (reach, bool) {
 	p := ev.primary
 	_, seen := ev.proofOfReach(in)
 	mayBeDuplicate := len(ev.duplicates()) > 0 || p.find(client.TestUnique, in).Result == client.Pending
@@ -76,7 +67,7 @@ func (ev *vmEvidence) routedCutOff(in registry.Segment) (reach, bool) {
 	var missing []string
 	shownBy := registry.HostTest{Test: client.TestAddress, Segment: in}
 	for _, o := range ev.hosts {
-		if f := o.find(client.TestAddress, in); o != p && f.Unsuccessful() && ev.routedAttachment(o, in).Verdict == client.Yes {
+		if f := o.find(client.TestAddress, in); o != p && f.Unsuccessful() && ev.attachment(o, in).Verdict == client.Yes {
 			missing = append(missing, "host "+o.name)
 			if f.Result == client.Failed {
 				shownBy.Host = o.name
@@ -92,9 +83,8 @@ func (ev *vmEvidence) routedCutOff(in registry.Segment) (reach, bool) {
 	return reach{Answer: no("the guest no longer answers " + strings.Join(missing, " or ") + " over the network"), shownBy: shownBy}, true
 }
 
-// routedTakeover says whether the guest would be reached at its routed card if it ran on a host.
-func (ev *vmEvidence) routedTakeover(o *observer, in registry.Segment) client.Answer {
-	attached, asked := ev.routedAttachment(o, in), o.find(client.TestAddress, in)
+func (ev routedRules) takeover(o *observer, in registry.Segment) client.Answer {
+	attached, asked := ev.attachment(o, in), o.find(client.TestAddress, in)
 	_, seen := ev.proofOfReach(in)
 	port := o.port()
 	hears := asked.Passes() || port.Passes() && port.Segment() == in
@@ -130,9 +120,8 @@ func (ev *vmEvidence) withRoutedVariant(list []condition.Finding) []condition.Fi
 // unusedRule finds the address of a routed card that the guest has not taken, while it answers at the other.
 func (ev *vmEvidence) unusedRule() (list []condition.Finding) {
 	for card, c := range ev.cards {
-		cfg, _ := c.Route()
 		f := ev.primary.find(client.TestAddress, registry.Segment{Card: card})
-		for _, ip := range cfg.Addresses {
+		for _, ip := range c.Network().Addresses() {
 			if f.Proven() && !slices.Contains(f.Answering, ip) {
 				list = append(list, condition.Finding{Kind: condition.AddressUnused, Subject: ip.String(), Summary: "the guest does not answer at " + ip.String()})
 			}

@@ -42,17 +42,8 @@ func TargetsOf(vms []client.VM) map[string]Target {
 				add(client.KindDrive, "", "")
 			}
 		}
-		for _, card := range vmspec.Cards(v.Spec) {
-			if server, ok := card.SwitchServer(); ok {
-				address, _ := card.Switch()
-				add(client.KindSwitch, server, address)
-			}
-			if bridge, ok := card.Bridge(); ok {
-				add(client.KindBridge, bridge, "")
-			}
-		}
-		for _, t := range UplinksOf(v.Spec) {
-			add(t.Kind, t.Name, t.Address)
+		for _, p := range vmspec.Paths(v.Spec) {
+			add(p.Kind, p.Name, p.Address)
 		}
 	}
 	return all

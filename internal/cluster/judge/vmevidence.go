@@ -11,7 +11,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // vmEvidence is what all hosts have observed of one VM. It leaves out the results that are about earlier copies or an earlier primary.
@@ -21,7 +21,7 @@ type vmEvidence struct {
 	Survey
 	vm             client.VM
 	proof          registry.Proof
-	cards          []site.Card
+	cards          []nic.Card
 	serviceAddress netip.Addr         // the --service-address, if the VM has one
 	segments       []registry.Segment // the segments that the guest uses
 	hosts          []*observer        // the hosts that report, sorted by name
@@ -109,8 +109,7 @@ func (ev *vmEvidence) usedSegments() (list []registry.Segment) {
 	})
 	tagged := slices.DeleteFunc(slices.Clone(ev.primary.asked.Addresses), func(a registry.GuestAddress) bool { return a.VLAN == 0 })
 	for card, c := range ev.cards {
-		_, isTap := c.Tap()
-		if c.Down || !isTap && !ev.isRouted(registry.Segment{Card: card}) {
+		if c.Down || ev.rules(card) == nil {
 			continue
 		}
 		before := len(list)
@@ -131,15 +130,6 @@ func (ev *vmEvidence) usedSegments() (list []registry.Segment) {
 // usable reports whether clients could use an address. A guest that gets none from DHCP still has link-local addresses.
 func usable(ip netip.Addr) bool { return ip.IsGlobalUnicast() }
 
-// lacksBridge reports whether a host's own check of a card's bridge or uplink fails.
-func (ev *vmEvidence) lacksBridge(host string, card int) bool {
-	if ev.isRouted(registry.Segment{Card: card}) {
-		return ev.uplinkTrouble(host) != ""
-	}
-	bridge, has := ev.cards[card].Bridge()
-	return has && ev.checks[client.Subject(client.KindBridge, bridge)][host].Trouble != ""
-}
-
 // faults returns the rehearsals of the disk and of the arbiter that a host's copy fails.
 func (o *observer) faults() (list []registry.Finding) {
 	for _, test := range []client.Test{client.TestDisk, client.TestArbiter} {
@@ -154,6 +144,9 @@ func (o *observer) faults() (list []registry.Finding) {
 func (ev *vmEvidence) components() (list []client.Component) {
 	for _, o := range ev.hosts {
 		for card := range ev.cards {
+			if ev.rules(card) == nil {
+				continue
+			}
 			if c := ev.tap(o, card); o.rehearses && c.State == client.Down && !ev.lacksBridge(o.name, card) { // a missing bridge is listed as such
 				list = append(list, c)
 			}
@@ -180,12 +173,8 @@ func (ev *vmEvidence) components() (list []client.Component) {
 
 // tap is the state of the path from a card's tap on one host to the LAN.
 func (ev *vmEvidence) tap(o *observer, card int) client.Component {
-	cfg, _ := ev.cards[card].Tap()
-	toCheck := "that host's firewall and the MAC filters of its switch port"
-	if routed, is := ev.cards[card].Route(); is {
-		cfg.Name, toCheck = routed.Device(), "that the network lets that host use the guest's address"
-	}
-	c := client.Component{Kind: client.KindTap, Name: cfg.Name + " on " + o.name, Host: o.name, State: client.Up}
+	device, toCheck := ev.rules(card).device()
+	c := client.Component{Kind: client.KindTap, Name: device + " on " + o.name, Host: o.name, State: client.Up}
 	for _, in := range ev.segments {
 		if in.Card != card {
 			continue

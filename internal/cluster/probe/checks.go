@@ -13,7 +13,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // checkKey identifies a checkSeries. A new primary or a change of the check starts a new series.
@@ -120,8 +120,8 @@ func (w *watch) askChecks() {
 // isOnlyUser reports whether this guest, and no other on the same network, was last seen to use an address.
 func (w *watch) isOnlyUser(ip netip.Addr) bool {
 	uses := func(v client.VM) bool { return observe.GuestOf(w.records, v.Name, w.self) == ip.String() }
-	sharesNetwork := func(c site.Card) bool {
-		return slices.ContainsFunc(w.cards, func(own site.Card) bool { return own.Segment() == c.Segment() })
+	sharesNetwork := func(c nic.Card) bool {
+		return slices.ContainsFunc(w.cards, func(own nic.Card) bool { return own.Segment() == c.Segment() })
 	}
 	alsoUses := func(v client.VM) bool {
 		runsBeside := v.Name != w.vm.Name && v.Power

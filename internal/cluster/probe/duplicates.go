@@ -10,7 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 const (
@@ -28,7 +28,7 @@ type lanAddress struct {
 // addressWatch records who else uses one address, for as long as a guest on this host answers at it. So an address that moves between
 // machines, as with keepalived, is no conflict.
 type addressWatch struct {
-	cards     []site.Card // of the guest
+	cards     []nic.Card // of the guest
 	claimants []claimant
 	used      time.Time
 }

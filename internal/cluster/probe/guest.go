@@ -14,7 +14,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // maxAddresses bounds the lists that are read from a copy's status.
@@ -24,7 +24,7 @@ const maxAddresses = 64
 type watch struct {
 	*Prober
 	vm             client.VM
-	cards          []site.Card
+	cards          []nic.Card
 	proof          registry.Proof
 	here           Copy // zero if this host has none
 	addresses      []registry.GuestAddress
@@ -60,7 +60,7 @@ func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watc
 	if w.here.Primary {
 		used = append(addressesOf(w.here), configuredAddress(v.Spec)...)
 	}
-	for _, a := range slices.Concat(w.routedAddresses(), w.proof.Addresses, used) {
+	for _, a := range slices.Concat(w.givenAddresses(), w.proof.Addresses, used) {
 		if w.isPossible(a) && !slices.Contains(w.addresses, a) {
 			w.addresses = append(w.addresses, a)
 		}
@@ -157,17 +157,8 @@ func configuredAddress(s client.Spec) []registry.GuestAddress {
 // test makes all tests of the VM that are due, and returns this host's evidence.
 func (w *watch) test() registry.Evidence {
 	for card, c := range w.cards {
-		if _, routed := c.Route(); routed && !c.Down {
-			w.askRouted(card)
-		}
-		bridge, has := c.Bridge()
-		if !has || c.Down {
-			continue
-		}
-		for _, vlan := range w.vlansOf(card) {
-			q := Question{VM: w.vm.Name, Segment: registry.Segment{Card: card, VLAN: vlan}, Card: c, LAN: LAN{bridge, cmp.Or(c.VLAN, vlan)}, Local: w.here.Primary}
-			w.askGuest(q)
-			w.askNeighbours(q)
+		if ask := nic.Match[askCard](c.Network(), cardTests{w}); ask != nil && !c.Down {
+			ask(card)
 		}
 	}
 	if w.vm.Spec.Service != 0 && len(w.cards) > 0 {
@@ -175,6 +166,33 @@ func (w *watch) test() registry.Evidence {
 	}
 	w.askChecks()
 	return w.own
+}
+
+// askCard makes the tests of one card.
+type askCard func(card int)
+
+// cardTests implements nic.Cases. On the networks without tests, the guest is asked only through its port and its checks.
+type cardTests struct{ w *watch }
+
+func (cardTests) None() askCard               { return nil }
+func (cardTests) User() askCard               { return nil }
+func (cardTests) Switch(nic.Switch) askCard   { return nil }
+func (t cardTests) Routed(nic.Routed) askCard { return t.w.askRouted }
+
+func (t cardTests) Tap(tap nic.Tap) askCard {
+	if tap.Bridge == "" {
+		return nil
+	}
+	return func(card int) { t.w.askOnBridge(card, tap.Bridge) }
+}
+
+func (w *watch) askOnBridge(card int, bridge string) {
+	c := w.cards[card]
+	for _, vlan := range w.vlansOf(card) {
+		q := Question{VM: w.vm.Name, Segment: registry.Segment{Card: card, VLAN: vlan}, Card: c, LAN: LAN{bridge, cmp.Or(c.VLAN, vlan)}, Local: w.here.Primary}
+		w.askGuest(q)
+		w.askNeighbours(q)
+	}
 }
 
 // vlansOf lists the tags with which the guest uses a card, beginning with 0 for none.

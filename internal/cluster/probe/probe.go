@@ -20,7 +20,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // Prober makes the tests of one host. It is not safe for concurrent use.
@@ -67,7 +67,7 @@ type Question struct {
 	Test         client.Test
 	VM           string
 	Segment      registry.Segment
-	Card         site.Card
+	Card         nic.Card
 	LAN          LAN
 	Local        bool                // the guest runs on this host
 	Stations     []registry.Station  // whom to ask

@@ -13,7 +13,7 @@ import (
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/control"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 const (
@@ -71,7 +71,7 @@ func (p *Prober) rehearsals(copies []Copy) map[string]registry.Evidence {
 }
 
 // findingsOf reads a copy's status, which is hostile input. lanTimeout is how long test frames may be lost.
-func findingsOf(p Copy, cards []site.Card, lanTimeout time.Duration, now time.Time) (list []registry.Finding) {
+func findingsOf(p Copy, cards []nic.Card, lanTimeout time.Duration, now time.Time) (list []registry.Finding) {
 	r := p.Status.Rehearsal
 	switch {
 	case !p.Rehearses:
@@ -102,7 +102,7 @@ func findingsOf(p Copy, cards []site.Card, lanTimeout time.Duration, now time.Ti
 }
 
 // tapTestsOf returns the results of a copy's test frames on a card, with one of the guest's tags.
-func tapTestsOf(c Copy, card site.Card, vlan uint16) (control.TapTests, bool) {
+func tapTestsOf(c Copy, card nic.Card, vlan uint16) (control.TapTests, bool) {
 	if c.Status != nil && c.Status.Rehearsal != nil {
 		cfg, _ := card.Tap()
 		for _, t := range c.Status.Rehearsal.Taps {

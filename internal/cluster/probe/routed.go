@@ -18,11 +18,10 @@ func isRouted(v client.VM) bool {
 	return routed
 }
 
-// routedAddresses are known from the VM's record, before the guest has used them.
-func (w *watch) routedAddresses() (list []registry.GuestAddress) {
+// givenAddresses are known from the VM's record, before the guest has used them.
+func (w *watch) givenAddresses() (list []registry.GuestAddress) {
 	for card, c := range w.cards {
-		cfg, _ := c.Route()
-		for _, ip := range cfg.Addresses {
+		for _, ip := range c.Network().Addresses() {
 			list = append(list, registry.GuestAddress{Card: card, IP: ip})
 		}
 	}
@@ -31,8 +30,8 @@ func (w *watch) routedAddresses() (list []registry.GuestAddress) {
 
 // mayHave reports false for an address that a routed card would not let the guest use. No test may go to such an address.
 func (w *watch) mayHave(a registry.GuestAddress) bool {
-	cfg, routed := w.cards[a.Card].Route()
-	return !routed || a.VLAN == 0 && cfg.Has(a.IP)
+	given := w.cards[a.Card].Network().Addresses()
+	return len(given) == 0 || a.VLAN == 0 && slices.Contains(given, a.IP)
 }
 
 // askRouted asks for the addresses of a routed card. Other hosts ask for the addresses that answer the primary's host, and need an answer at each.

@@ -6,48 +6,40 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // CardsOf returns a VM's network cards, each with its MAC address.
-func CardsOf(v client.VM) []site.Card {
-	return site.WithMACs(vmspec.Cards(v.Spec), site.MAC(v.Name, 0))
+func CardsOf(v client.VM) []nic.Card {
+	return nic.WithMACs(vmspec.Cards(v.Spec), nic.MAC(v.Name, 0))
 }
 
 // NetworksOf returns what a VM's cards are connected to, without their MAC addresses and VLANs.
 func NetworksOf(s client.Spec) (list []string) {
 	for _, c := range vmspec.Cards(s) {
-		list = append(list, c.Network)
+		list = append(list, c.Network().String())
 	}
 	return list
 }
 
-// ServersOf returns the switches or the bridges of a VM's cards, each once.
-func ServersOf(s client.Spec, of func(site.Card) (string, bool)) (names []string) {
-	for _, c := range vmspec.Cards(s) {
-		if name, ok := of(c); ok && !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	return names
+// HasCard reports whether a VM has a card of one of some kinds.
+func HasCard(s client.Spec, kinds ...nic.Kind) bool {
+	return slices.ContainsFunc(vmspec.Cards(s), func(c nic.Card) bool { return slices.Contains(kinds, c.Kind()) })
 }
 
 // HasTap reports whether a VM's replicas open a tap device.
-func HasTap(s client.Spec) bool {
-	return slices.ContainsFunc(vmspec.Cards(s), func(c site.Card) bool { _, isTap := c.Tap(); _, routed := c.Route(); return isTap || routed })
-}
+func HasTap(s client.Spec) bool { return HasCard(s, nic.KindTap, nic.KindBridge, nic.KindRouted) }
 
 // CheckMACs refuses a MAC address that another card has on the same bridge or switch.
 func CheckMACs(s *registry.Snapshot, v client.VM) error {
 	cards := CardsOf(v)
 	for i, c := range cards {
-		if slices.ContainsFunc(cards[:i], func(o site.Card) bool { return o.MAC == c.MAC }) {
+		if slices.ContainsFunc(cards[:i], func(o nic.Card) bool { return o.MAC == c.MAC }) {
 			return api.Refuse("two network cards have the MAC address %v: give each card its own", c.MAC)
 		}
 	}
@@ -56,7 +48,7 @@ func CheckMACs(s *registry.Snapshot, v client.VM) error {
 			continue
 		}
 		for _, o := range CardsOf(other) {
-			if slices.ContainsFunc(cards, func(c site.Card) bool {
+			if slices.ContainsFunc(cards, func(c nic.Card) bool {
 				return c.MAC == o.MAC && c.Shared() && o.Shared() && c.Segment() == o.Segment()
 			}) {
 				return api.Failf(http.StatusConflict, "the VM %s has the MAC address %v on the same network: choose another with --network NETWORK,mac=ADDRESS", other.Name, o.MAC)
@@ -73,16 +65,16 @@ func RenewCards(v *client.VM) {
 	if len(cards) == 0 {
 		return
 	}
-	list, id := make([]string, len(cards)), site.MAC(v.Name, 0)
+	list, id := make([]string, len(cards)), nic.MAC(v.Name, 0)
 	for i, c := range cards {
-		if cfg, _ := c.Tap(); cfg.Bridge != "" {
-			c.Network = fmt.Sprintf("tap:vm-%x-%d%s", id[2:], i, strings.TrimPrefix(c.Network, "tap:"+cfg.Name))
+		if t, isTap := c.Network().(nic.Tap); isTap && t.Bridge != "" {
+			c = c.On(t.Renamed(fmt.Sprintf("vm-%x-%d", id[2:], i)))
 		}
-		if _, routed := c.Route(); routed {
-			c.Network = "none"
+		if c.Network().Announces() == nic.OwnAddresses {
+			c = c.On(nic.None{})
 		}
 		c.MAC = [6]byte{}
-		if len(cards) == 1 && c.Network == "none" { // without an option this would mean no card
+		if len(cards) == 1 && c.Kind() == nic.KindNone { // without an option this would mean no card
 			c.MAC = id
 		}
 		list[i] = c.String()

@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 )
 
 // routeRelease is the first release with routed cards.
@@ -60,9 +61,8 @@ func Lacks(s *registry.Snapshot, host string, v client.VM) string {
 func UnplugRoute(v *client.VM) {
 	list := slices.Clone(v.Spec.Networks())
 	for i, c := range CardsOf(*v) {
-		if _, routed := c.Route(); routed {
-			c.Network = "none"
-			list[i] = c.String()
+		if c.Kind() == nic.KindRouted {
+			list[i] = c.On(nic.None{}).String()
 			v.Spec.SetNetworks(list)
 		}
 	}
@@ -71,7 +71,7 @@ func UnplugRoute(v *client.VM) {
 // LostRoute returns a warning if v was made from a VM with a routed card, whose Spec is first, and has a disconnected card instead.
 func LostRoute(v client.VM, first client.Spec) (warnings []string) {
 	card, had := vmspec.Route(first)
-	if _, has := vmspec.Route(v.Spec); !had || has || !slices.Contains(NetworksOf(v.Spec), "none") {
+	if _, has := vmspec.Route(v.Spec); !had || has || !HasCard(v.Spec, nic.KindNone) {
 		return nil
 	}
 	return []string{fmt.Sprintf("%s does not take the routed address %v, so its card has no cable: while it is off, connect it with tandem set %[1]s --network route:ADDRESS",

@@ -13,7 +13,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // MakeSecond changes the definition of a VM that is made from another one, so that both can run side by side.
@@ -48,10 +48,12 @@ func SecondCards(first client.VM, networks []string, resumes bool) (list []strin
 		return networks
 	}
 	for i, c := range CardsOf(first) {
-		c.Network, c.VLAN = "none", 0
+		c = c.On(nic.None{})
+		c.VLAN = 0
 		if i < len(networks) {
-			if given, err := site.ParseCards(networks[i : i+1]); err == nil && len(given) == 1 {
-				c.Network, c.VLAN, c.Down = given[0].Network, given[0].VLAN, given[0].Down
+			if given, err := nic.ParseCards(networks[i : i+1]); err == nil && len(given) == 1 {
+				c = c.On(given[0].Network())
+				c.VLAN, c.Down = given[0].VLAN, given[0].Down
 			} else if err != nil {
 				return networks // The caller's validation reports the error.
 			}
@@ -81,7 +83,7 @@ func CheckBeside(s *registry.Snapshot, v client.VM, first string) error {
 	old, _ := s.VM(first)
 	for _, c := range vmspec.Cards(v.Spec) {
 		cfg, _ := c.Tap()
-		same := func(o site.Card) bool { other, _ := o.Tap(); return other.Name == cfg.Name }
+		same := func(o nic.Card) bool { other, _ := o.Tap(); return other.Name == cfg.Name }
 		if cfg.Bridge != "" && slices.ContainsFunc(vmspec.Cards(old.Spec), same) {
 			return api.Refuse("%s has the tap device %s: choose another name with --network", first, cfg.Name)
 		}

@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 	"tandem/internal/image"
 	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
@@ -118,7 +119,7 @@ func checkClustered(q client.CreateRequest) error {
 		return fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
 	case len(s.MoreNetworks) > 0 && s.Network == "":
 		return errors.New("more_networks lists the cards after the first: give the first one as network")
-	case slices.Contains(NetworksOf(s), "user"):
+	case HasCard(s, nic.KindUser):
 		return errors.New("--network user would not survive a failover: give a cluster's VM route:ADDRESS, switch:ADDRESS, tap:NAME or none")
 	}
 	if err := cmp.Or(CheckEngine(s), CheckHardware(s)); err != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"tandem/client"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 	"tandem/internal/image"
 )
 
@@ -37,7 +37,7 @@ func Adopt(s *client.Spec, h image.Hardware, open []string) {
 		list = append(list, "none")
 	}
 	for i := range list {
-		c, _ := site.ParseCard(list[i])
+		c, _ := nic.ParseCard(list[i])
 		if i < len(h.MACs) && h.MACs[i] != "" && c.MAC == [6]byte{} {
 			list[i] += ",mac=" + h.MACs[i]
 		}

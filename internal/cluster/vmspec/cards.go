@@ -4,10 +4,11 @@ package vmspec
 
 import (
 	"fmt"
+	"slices"
 
 	"tandem/client"
+	"tandem/internal/host/nic"
 	"tandem/internal/host/route"
-	"tandem/internal/host/site"
 	"tandem/internal/image"
 	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
@@ -17,14 +18,26 @@ import (
 const cardsHelp = "; append ',mac=ADDRESS' or ',vlan=ID' to choose these, ',model=e1000e' for an x86-64 guest without virtio drivers, or ',link=down'; repeat the flag for more network cards"
 
 // Cards returns the network cards of a Spec that was checked.
-func Cards(s client.Spec) []site.Card { return site.Cards(s.Networks()) }
+func Cards(s client.Spec) []nic.Card { return nic.Cards(s.Networks()) }
 
-// FirstNetwork returns what the first card is connected to. Commands reach the guest through that card.
-func FirstNetwork(s client.Spec) string {
+// FirstCard returns the card through which commands reach the guest. It has no cable if the VM has no card.
+func FirstCard(s client.Spec) nic.Card {
 	if cards := Cards(s); len(cards) > 0 {
-		return cards[0].Network
+		return cards[0]
 	}
-	return "none"
+	return nic.Card{}
+}
+
+// Paths lists the switches, bridges and uplinks of a VM's cards, each once.
+func Paths(s client.Spec) (list []nic.Path) {
+	for _, c := range Cards(s) {
+		for _, p := range c.Network().Paths() {
+			if !slices.ContainsFunc(list, func(other nic.Path) bool { return other.Kind == p.Kind && other.Name == p.Name }) {
+				list = append(list, p)
+			}
+		}
+	}
+	return list
 }
 
 // Route returns the settings of a VM's routed card, if it has one.
@@ -87,7 +100,7 @@ func TooManyDevices(excess int) error {
 }
 
 func checkNetwork(s *client.Spec) error {
-	_, err := site.ParseCards(append([]string{s.Network}, s.MoreNetworks...))
+	_, err := nic.ParseCards(append([]string{s.Network}, s.MoreNetworks...))
 	return err
 }
 

@@ -3,11 +3,12 @@
 package vmspec
 
 import (
-	"slices"
+	"fmt"
+	"net"
 	"strings"
 	"testing"
 
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // Each --network is a card. The first replaces the default and keeps the VM's released MAC address.
@@ -16,10 +17,10 @@ func TestCards(t *testing.T) {
 	if err := Check(s, Run); err != nil {
 		t.Fatal(err)
 	}
-	base := site.MAC("vm", 0)
-	got := site.WithMACs(Cards(s), base)
-	want := []site.Card{{Network: "switch:/run/a,b.sock", MAC: base}, {Network: "tap:t0,bridge=br0", MAC: [6]byte{0x52, 0x54, 0, 0xab, 0, 1}, VLAN: 7}}
-	if len(got) != 3 || !slices.Equal(got[:2], want) || got[2].MAC == base || got[2].MAC[0] != 2 {
+	base := nic.MAC("vm", 0)
+	got := nic.WithMACs(Cards(s), base)
+	want := fmt.Sprintf("[switch:/run/a,b.sock,mac=%v tap:t0,bridge=br0,mac=52:54:00:ab:00:01,vlan=7]", net.HardwareAddr(base[:]))
+	if len(got) != 3 || fmt.Sprint(got[:2]) != want || got[2].MAC == base || got[2].MAC[0] != 2 {
 		t.Errorf("got %v, want %v and an unplugged card", got, want)
 	}
 	given, flags := parse(t, Set, "--network", "none")

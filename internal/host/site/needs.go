@@ -4,21 +4,18 @@ package site
 
 import (
 	"path/filepath"
-	"strings"
 
 	"tandem/internal/core/world"
 	"tandem/internal/host/confine"
 	"tandem/internal/host/nbd"
-	"tandem/internal/host/route"
 	"tandem/internal/services/filedisk"
-	"tandem/internal/services/netswitch"
 )
 
 // Needs are what the site's methods may open at any later time. Disks that are open
 // already, and taps, are not among it.
 func (s *Site) Needs() (n confine.Needs) {
 	n.Write = appendSome(appendSome(n.Write, s.cfg.Snapshots), string(s.cfg.Disks))
-	for _, slot := range s.cfg.Slots {
+	for i, slot := range s.cfg.Slots {
 		n.Names = n.Names || slot.Drive || world.IsReplicated(slot.Disk) // which may move to a store
 		if device, ok := Device(slot.Disk); ok {
 			n.Devices, n.Ioctls = append(n.Devices, device), filedisk.ReserveIoctls()
@@ -36,21 +33,7 @@ func (s *Site) Needs() (n confine.Needs) {
 		case slot.Mode.Own(): // and the mark beside it
 			n.Write = append(n.Write, filepath.Dir(slot.Disk))
 		}
-		addr, isSwitch := strings.CutPrefix(slot.Network, "switch:")
-		switch {
-		case strings.HasPrefix(slot.Network, tapPrefix), strings.HasPrefix(slot.Network, route.Prefix):
-			n.Links = true
-		case slot.Network == "user": // which resolves for its guest
-			n.Names = true
-		case isSwitch:
-			certificates, network, address := netswitch.Opens(addr)
-			n.Read = appendSome(n.Read, certificates)
-			if network == "unix" {
-				n.Sockets = append(n.Sockets, address)
-			} else {
-				n.Address(address)
-			}
-		}
+		s.plugIn(i).need(&n)
 	}
 	return n
 }

@@ -4,7 +4,7 @@
 // epochs for it. It is where a URL becomes a device:
 //
 //	disk     FILE, also one on each host (mark.go) · nbd://HOST:PORT/EXPORT · nbd+unix:///EXPORT?socket=PATH · nbds: with TLS · block:DEVICE
-//	network  user · switch:ADDRESS · tap:NAME[,bridge=BRIDGE][,mtu=BYTES] · none
+//	network  each kind of package nic (card.go)
 package site
 
 import (
@@ -14,12 +14,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/mirror"
+	"tandem/internal/host/nic"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/host/tap"
 	"tandem/internal/machine/event"
@@ -32,13 +32,13 @@ import (
 type Slot struct {
 	Disk     string
 	ReadOnly bool
-	Direct   bool   // a file or device is read and written past this host's page cache
-	Raw      bool   // a file is a disk whatever it looks like (filedisk, format.go)
-	Many     bool   // other VMs that say the same may write to a store's disk too
-	Drive    bool   // for a disk that an operator may put in later
-	Discs    *Discs // of a CD-ROM drive
-	Network  string
-	Reads    bool // a backup reads the disk itself (paper §4.2)
+	Direct   bool        // a file or device is read and written past this host's page cache
+	Raw      bool        // a file is a disk whatever it looks like (filedisk, format.go)
+	Many     bool        // other VMs that say the same may write to a store's disk too
+	Drive    bool        // for a disk that an operator may put in later
+	Discs    *Discs      // of a CD-ROM drive
+	Network  nic.Network // nil if the slot has no card
+	Reads    bool        // a backup reads the disk itself (paper §4.2)
 	Mode     event.DiskMode
 	Size     uint64 // of a replicated disk: a file is made if there is none, one of a cluster grows to it
 	MAC      [6]byte
@@ -116,17 +116,9 @@ func (s *Site) Prepare() (err error) {
 			}
 			d.Close()
 		}
-		if cfg, ok := strings.CutPrefix(slot.Network, tapPrefix); ok {
-			if s.taps[i], err = s.openTap(cfg, i); err != nil {
-				s.Release()
-				return err
-			}
-		}
-		if cfg, ok := (Card{Network: slot.Network}).Route(); ok {
-			if err = s.routed.prepare(cfg, i, slot.MAC); err != nil {
-				s.Release()
-				return err
-			}
+		if err = s.plugIn(i).prepare(); err != nil {
+			s.Release()
+			return err
 		}
 	}
 	return nil
@@ -290,7 +282,7 @@ func (s *Site) OpenNow(epoch event.Epoch) (d world.Devices, err error) {
 	var opening sync.WaitGroup
 	for i, slot := range s.cfg.Slots {
 		opening.Go(func() { d.Disks[i], errs[2*i] = s.openDisk(i, epoch) })
-		if slot.Network != "" {
+		if slot.Network != nil {
 			opening.Go(func() { d.Networks[i], errs[2*i+1] = s.openCard(i, epoch) })
 		}
 	}
@@ -415,43 +407,7 @@ func (s *Site) Snapshot(number uint64) world.Snapshot {
 	return snapshot.Keep(s.cfg.Snapshots, number, s.Medium, s.cfg.Wake)
 }
 
-func (s *Site) openNetwork(i int, epoch event.Epoch) (world.Network, error) {
-	slot := s.cfg.Slots[i]
-	if cfg, ok := strings.CutPrefix(slot.Network, tapPrefix); ok {
-		return s.startTap(i, cfg)
-	}
-	if cfg, ok := (Card{Network: slot.Network}).Route(); ok {
-		return s.routed.start(cfg, i, slot.MAC, s.cfg.Loop)
-	}
-	if slot.Network == "user" {
-		if epoch > 0 {
-			return nil, errors.New("network user: this network can't survive a failover; a protected VM needs switch:ADDRESS or tap:NAME")
-		}
-		u, err := netswitch.NewUser(netswitch.Config{Forwards: slot.Forwards, Offloads: true,
-			Leases: []netswitch.Lease{{MAC: slot.MAC, IP: firstGuest}}}, s.cfg.Wake)
-		if err != nil {
-			return nil, err
-		}
-		return user{u}, nil
-	}
-	addr, ok := strings.CutPrefix(slot.Network, "switch:")
-	if !ok {
-		return nil, fmt.Errorf("network %q: choose user, route:ADDRESS, switch:ADDRESS, tap:NAME or none", slot.Network)
-	}
-	p, err := netswitch.Dial(addr, netswitch.Hello{VM: s.cfg.VM, Epoch: epoch, MAC: slot.MAC, Offloads: true, Keep: true}, s.cfg.Wake)
-	if err != nil {
-		return nil, err
-	}
-	return port{p}, nil
-}
-
-const tapPrefix = "tap:"
-
-func (s *Site) openTap(device string, slot int) (*tap.Tap, error) {
-	cfg, err := tap.Parse(device)
-	if err != nil {
-		return nil, err
-	}
+func (s *Site) openTap(cfg tap.Config, slot int) (*tap.Tap, error) {
 	cfg.MAC, cfg.VLAN = s.cfg.Slots[slot].MAC, s.cfg.Slots[slot].VLAN
 	t, err := tap.Open(cfg)
 	if err != nil || s.cfg.TestFrames == "" {
@@ -461,7 +417,7 @@ func (s *Site) openTap(device string, slot int) (*tap.Tap, error) {
 }
 
 // startTap plugs in the tap that was prepared, or one made now.
-func (s *Site) startTap(i int, cfg string) (world.Network, error) {
+func (s *Site) startTap(i int, cfg tap.Config) (world.Network, error) {
 	t := s.taps[i]
 	s.taps[i] = nil
 	if t == nil {

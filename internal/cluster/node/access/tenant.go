@@ -18,7 +18,7 @@ import (
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/world"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 	"tandem/internal/image"
 )
 
@@ -179,15 +179,16 @@ func (t tenant) checkGroup(group string) error {
 
 // checkNetwork allows a tap of the VM's own on a bridge, and a switch that some VM already uses.
 func (t tenant) checkNetwork(network string) error {
-	cfg, isTap := site.Card{Network: network}.Tap()
-	sameTap := func(c site.Card) bool { other, is := c.Tap(); return is && other.Name == cfg.Name }
+	card, _ := nic.ParseCard(network) // the route reports a bad one
+	cfg, isTap := card.Tap()
+	sameTap := func(c nic.Card) bool { other, is := c.Tap(); return is && other.Name == cfg.Name }
 	inUse := func(v client.VM) bool { return slices.Contains(specs.NetworksOf(v.Spec), network) }
-	switch _, routed := (site.Card{Network: network}).Route(); {
-	case routed: // it could be the address of any machine that the servers reach
+	switch {
+	case card.Network().Announces() == nic.OwnAddresses: // it could be the address of any machine that the servers reach
 		return t.Refuse("choose a routed address: %s", askAdmin)
 	case isTap && t.otherVM(func(s client.Spec) bool { return slices.ContainsFunc(vmspec.Cards(s), sameTap) }):
 		return t.Refuse("use the tap device %.80q, which is taken: choose another name", cfg.Name)
-	case network == "none", isTap && cfg.Bridge != "", !isTap && slices.ContainsFunc(t.cluster.VMs, inUse):
+	case card.Kind() == nic.KindNone, card.Kind() == nic.KindBridge, !isTap && slices.ContainsFunc(t.cluster.VMs, inUse):
 		return nil
 	}
 	return t.Refuse("connect to %.80q: give tap:NAME,bridge=BRIDGE, or a switch that the cluster already uses", network)

@@ -15,7 +15,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/wiring"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // bridgeProblem returns why this host can't put one of the cards on its bridge, or "".
@@ -27,7 +27,7 @@ func bridgeProblem(devices system.Devices, networks ...string) string {
 type goodBridges map[string]bool
 
 func (good goodBridges) problem(devices system.Devices, networks []string) string {
-	for _, c := range site.Cards(networks) {
+	for _, c := range nic.Cards(networks) {
 		if cfg, isTap := c.Tap(); isTap && !good[cfg.Bridge] {
 			if err := devices.CheckBridge(cfg); err != nil {
 				return err.Error()
@@ -46,7 +46,7 @@ func (bf *Finder) vetRoute(networks []string) wiring.Opinion {
 			machines = append(machines, ip)
 		}
 	}
-	for _, c := range site.Cards(networks) {
+	for _, c := range nic.Cards(networks) {
 		if card, routed := c.Route(); routed {
 			return bf.local.System.VetRoute(card, machines)
 		}

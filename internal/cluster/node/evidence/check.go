@@ -16,7 +16,6 @@ import (
 	"tandem/internal/cluster/servicecheck"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
-	"tandem/internal/services/netswitch"
 )
 
 // These errors make a check impossible, as do the errors of lan.CheckOwner.
@@ -41,7 +40,9 @@ func (l *realLAN) check(ctx context.Context, q probe.Question) (o probe.Outcome)
 	if q.Check.Protocol == vmspec.Command {
 		err = l.runCommand(ctx, q)
 	} else {
-		err = servicecheck.Run(ctx, q.Check.WithSecret(q.Secret), func(ctx context.Context, network string) (net.Conn, error) { return dialGuest(ctx, network, q) })
+		err = servicecheck.Run(ctx, q.Check.WithSecret(q.Secret), func(ctx context.Context, network string) (net.Conn, error) {
+			return l.wayTo(q.Card).dial(ctx, network, q, netip.AddrPortFrom(q.Stations[0].IP, q.Check.Port))
+		})
 	}
 	if err == nil {
 		return probe.Outcome{Answering: q.Stations}
@@ -54,44 +55,6 @@ func (l *realLAN) check(ctx context.Context, q probe.Question) (o probe.Outcome)
 
 func isObstacle(err error) bool {
 	return slices.ContainsFunc(obstacles, func(obstacle error) bool { return errors.Is(err, obstacle) })
-}
-
-// dialGuest connects to a check's port, if that is sure to reach the guest and no other machine.
-func dialGuest(ctx context.Context, network string, q probe.Question) (net.Conn, error) {
-	to := netip.AddrPortFrom(q.Stations[0].IP, q.Check.Port)
-	if cfg, routed := q.Card.Route(); routed {
-		return dialRouted(ctx, network, cfg, to)
-	}
-	address, onSwitch := q.Card.Switch()
-	_, onTap := q.Card.Tap()
-	switch {
-	case !onSwitch && !onTap:
-		return nil, errNoCard
-	case !to.Addr().IsGlobalUnicast():
-		return nil, errNoAddress
-	case onSwitch && network == "udp":
-		return nil, servicecheck.ErrNoUDP
-	case onSwitch && q.MayBeOtherVM:
-		return nil, errMayBeOtherVM
-	case onSwitch:
-		conn, err := netswitch.Reach(ctx, address, to)
-		if err != nil { // clients come the same way
-			return nil, servicecheck.Failure("the switch can't connect to the port")
-		}
-		return conn, nil
-	}
-	if err := lan.CheckOwner(ctx, to.Addr(), q.Card.MAC); err != nil {
-		return nil, err
-	}
-	conn, err := (&net.Dialer{}).DialContext(ctx, network, to.String())
-	if err != nil {
-		return nil, err
-	}
-	if err := lan.CheckOwner(ctx, to.Addr(), q.Card.MAC); err != nil { // another machine may have taken the address meanwhile
-		conn.Close()
-		return nil, err
-	}
-	return conn, nil
 }
 
 // runCommand has the guest agent run a check's command.

@@ -34,7 +34,7 @@ func (ec *Collector) callServers(now time.Time) []string {
 		ec.called = now
 		for _, v := range s.VMs {
 			for _, card := range specs.CardsOf(v) {
-				if bridge, has := card.Bridge(); has && !slices.Contains(lans, probe.LAN{Bridge: bridge, VLAN: card.VLAN}) {
+				if bridge := card.Network().SignOfLife().Bridge; bridge != "" && !slices.Contains(lans, probe.LAN{Bridge: bridge, VLAN: card.VLAN}) {
 					lans = append(lans, probe.LAN{Bridge: bridge, VLAN: card.VLAN})
 				}
 			}

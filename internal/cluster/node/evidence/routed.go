@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"syscall"
 	"time"
 
 	"tandem/client"
@@ -17,13 +18,19 @@ import (
 	"tandem/internal/host/route"
 )
 
-// askRouted sends probes to the addresses of a routed card. From another host, all of them must be answered.
-func (l *realLAN) askRouted(ctx context.Context, q probe.Question, cfg route.Config) (o probe.Outcome) {
+// routedWay reaches a guest at the addresses of its routed card.
+type routedWay struct {
+	*realLAN
+	cfg route.Config
+}
+
+// ask sends probes to the card's addresses. From another host, all of them must be answered.
+func (l routedWay) ask(ctx context.Context, q probe.Question) (o probe.Outcome) {
 	network, _ := route.Survey() // without it, the probes have the usual size
 	if q.Test == client.TestUnique {
 		return l.askForDuplicates(ctx, q, network)
 	}
-	size := network.MTUFor(cfg)
+	size := network.MTUFor(l.cfg)
 	if q.Local {
 		size = 0
 	}
@@ -67,9 +74,14 @@ func (l *realLAN) askForDuplicates(ctx context.Context, q probe.Question, networ
 	return o
 }
 
-// dialRouted connects to a routed guest. The operator, not the guest, has chosen its address, so a connection may pass routers.
-func dialRouted(ctx context.Context, network string, cfg route.Config, to netip.AddrPort) (net.Conn, error) {
-	if !cfg.Has(to.Addr()) {
+func (l routedWay) knock(ctx context.Context, to netip.AddrPort) (net.Conn, probe.Outcome) {
+	c, err := l.dial(ctx, "tcp", probe.Question{}, to)
+	return c, probe.Outcome{Refused: errors.Is(err, syscall.ECONNREFUSED), Impossible: isObstacle(err)}
+}
+
+// dial may pass routers, because the operator, not the guest, has chosen the address.
+func (l routedWay) dial(ctx context.Context, network string, _ probe.Question, to netip.AddrPort) (net.Conn, error) {
+	if !l.cfg.Has(to.Addr()) {
 		return nil, errMayBeOtherVM
 	}
 	if route.IsOwn(to.Addr()) {
