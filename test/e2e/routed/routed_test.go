@@ -107,6 +107,26 @@ func TestFilteredLAN(t *testing.T) {
 	c.end()
 }
 
+// A router that has another MAC address for the guest, keeps its entries for hours and hears no announcements is corrected by the primary.
+func TestRouterWithOldEntry(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	l := lab.NewFilteredLAN(t)
+	for _, server := range []string{"a", "b"} {
+		l.Batch(server, "route replace default via "+lab.WorldAddress, "route replace default via "+lab.WorldAddress6)
+	}
+	l.Run("ip", "netns", "exec", l.NS(lab.World), "sh", "-c", "echo 14400000 | tee /proc/sys/net/ipv[46]/neigh/br0/base_reachable_time_ms")
+	addresses := []string{"10.99.0.50", "fd99::50"}
+	c := connect(l, addresses[0], addresses[1])
+	l.Firewall(lab.World, `table arp deaf { chain in { type filter hook input priority 0; meta pkttype broadcast arp saddr ip 10.99.0.50 drop; }; }
+		table ip6 deaf { chain in { type filter hook input priority 0; ip6 saddr fd99::50 ip6 daddr ff00::/8 drop; }; }`)
+	for _, ip := range addresses {
+		l.Batch(lab.World, "neigh replace "+ip+" dev br0 lladdr 02:00:00:00:00:99 nud reachable")
+	}
+	c.goOn("after the router has got a wrong entry")
+	c.end()
+}
+
 // Two routed VMs keep their connection on one server, on two, and through a power cut. Deleting a VM removes its filters.
 func TestTwoRoutedVMs(t *testing.T) {
 	tier.Long(t)
