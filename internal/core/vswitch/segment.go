@@ -47,8 +47,11 @@ func Check(f event.Frame) bool {
 		return false
 	}
 	o := f.Offload
-	if o.Flags&NeedsChecksum != 0 && int(o.CsumStart)+int(o.CsumOffset)+2 > len(f.Data) {
-		return false
+	if o.Flags&NeedsChecksum != 0 {
+		// A checksum among the MAC addresses or the VLAN tags would change them after a switch has checked them.
+		if payload, _ := etherPayload(f.Data); int(o.CsumStart) < payload || int(o.CsumStart)+int(o.CsumOffset)+2 > len(f.Data) {
+			return false
+		}
 	}
 	if o.GSOType == GSONone {
 		return true

@@ -26,3 +26,15 @@ func TestTags(t *testing.T) {
 		t.Errorf("untagged: % x, %+v", back.Data, back.Offload)
 	}
 }
+
+// A guest can't aim an offloaded checksum at its MAC addresses or at a VLAN tag, be that its own or one that is added later.
+func TestChecksumKeepsTheTag(t *testing.T) {
+	plain := GratuitousARP(MAC{2}, [4]byte{10, 0, 0, 9})
+	for payload, frame := range map[uint16][]byte{headerLen: plain, headerLen + TagLen: OnVLAN(plain, 7).Data} {
+		for start := range payload + 1 {
+			if Check(event.Frame{Offload: event.Offload{Flags: NeedsChecksum, CsumStart: start}, Data: frame}) != (start == payload) {
+				t.Errorf("a checksum at %d is misjudged in a frame whose payload is at %d", start, payload)
+			}
+		}
+	}
+}
