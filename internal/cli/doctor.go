@@ -20,7 +20,8 @@ func doctorCommand() *cobra.Command {
 		Use:   "doctor",
 		Short: "Check this host and explain how to fix any problems",
 		Long: "Checks that this host has what tandem needs. A warning means that something is missing which only\n" +
-			"some uses need. If a check fails, the exit status is 1.",
+			"some uses need, or that a check was impossible. A check is skipped if it was not wanted, or if there\n" +
+			"is nothing to measure yet. If a check fails, the exit status is 1.",
 		Example: "  tandem doctor\n  tandem doctor --offline --format json",
 		Args:    args(0, 0, "no arguments"), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -34,9 +34,18 @@ func TestJudgeBridge(t *testing.T) {
 	} {
 		b := tap.Bridge{Name: "br0", Up: true, MTU: 1500, ForwardDelay: 15 * time.Second, Uplinks: []tap.Uplink{{Name: "eth0", Carrier: true, MTU: 1500}}}
 		c.change(&b)
-		f := judgeBridge(b, c.mtu, func() string { return c.rules })
+		var f Finding
+		f.Grade, f.Found, f.Remedy = judgeBridge(b, c.mtu, func() string { return c.rules }).merge()
 		if f.Grade != c.grade || !strings.Contains(f.Found, c.found) || (f.Remedy == "") != (f.Grade == gradeOK) {
 			t.Errorf("%+v: %+v; want %s, %q", b, f, c.grade, c.found)
 		}
+	}
+}
+
+// No fault of a bridge hides another.
+func TestBridgeWithAllFaults(t *testing.T) {
+	b := tap.Bridge{Name: "br0", MTU: 9000, STP: true, Netfilter: true, Uplinks: []tap.Uplink{{Name: "eth0", MTU: 1500, Address: "10.0.0.1/24"}}}
+	if fs := judgeBridge(b, 0, func() string { return "-P FORWARD DROP" }); len(fs) != 6 {
+		t.Errorf("got %+v", fs)
 	}
 }

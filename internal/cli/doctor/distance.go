@@ -35,9 +35,12 @@ type distance struct {
 
 // distances measures the round trip to each other machine, at the address that its copies and its etcd use.
 func (d *Doctor) distances(ctx context.Context) (grade, found, remedy string) {
+	if d.cluster.unknown != nil {
+		return d.cluster.unchecked("the other machines").merge()
+	}
 	ctx, stop := context.WithTimeout(ctx, doctorPatience)
 	defer stop()
-	hosts, _ := client.NewClient(d.Run).Nodes(ctx) // the check of the daemon reports why it does not answer
+	hosts := slices.Clone(d.cluster.hosts)
 	onWitness := slices.ContainsFunc(hosts, func(h client.NodeInfo) bool { return h.Self && h.Witness })
 	hosts = slices.DeleteFunc(hosts, func(h client.NodeInfo) bool { return h.Self })
 	list := make([]distance, len(hosts))
@@ -71,7 +74,7 @@ func roundTrip(ctx context.Context, address string) (time.Duration, error) {
 
 func judgeDistances(list []distance) (grade, found, remedy string) {
 	if len(list) == 0 {
-		return gradeOK, "not measured: no other machine of a cluster is known", ""
+		return gradeSkipped, "not measured: no other machine of a cluster is known", ""
 	}
 	var told, remedies []string
 	for _, x := range list {

@@ -16,7 +16,7 @@ func TestDistances(t *testing.T) {
 		list                 []distance
 		grade, found, remedy string
 	}{
-		{nil, gradeOK, "not measured", ""},
+		{nil, gradeSkipped, "not measured", ""},
 		{[]distance{{name: "b", trip: 20 * ms}, {name: "w", witness: true, trip: 40 * ms}}, gradeOK, "20.0 ms to b, 40.0 ms to w", ""},
 		{[]distance{{name: "b", trip: 40 * ms}}, gradeWarning, "40.0 ms to b", "keep the servers within"},
 		{[]distance{{name: "w", witness: true, trip: 80 * ms}}, gradeWarning, "80.0 ms to w", "keep the witness within 50 ms"},

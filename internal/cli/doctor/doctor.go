@@ -9,17 +9,15 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"tandem/client"
+	"tandem/internal/cluster/node/local"
 	"tandem/internal/host"
 	"tandem/internal/host/codemem"
 	"tandem/internal/host/confine"
@@ -29,21 +27,6 @@ import (
 	"tandem/internal/machine/jit/native"
 )
 
-// Grades of a finding. A warning is what some uses of tandem can do without.
-const (
-	gradeOK      = "ok"
-	gradeWarning = "warning"
-	GradeFailure = "failure"
-)
-
-// Finding is what one check found, and how to mend it.
-type Finding struct {
-	Check  string `json:"check"`
-	Grade  string `json:"grade"`
-	Found  string `json:"found"`
-	Remedy string `json:"remedy,omitempty"`
-}
-
 // Doctor looks at a host.
 type Doctor struct {
 	State, Run string
@@ -52,6 +35,8 @@ type Doctor struct {
 	Mirror     string
 	Offline    bool
 	Now        time.Time
+
+	cluster cluster // is set by Examine
 }
 
 // checks in the order in which they are told.
@@ -81,7 +66,9 @@ var checks = []struct {
 	{"Debian mirror", (*Doctor).archive},
 }
 
+// Examine runs all checks.
 func (d *Doctor) Examine(ctx context.Context) []Finding {
+	d.cluster = d.askDaemon(ctx)
 	list := []Finding{}
 	for _, c := range checks {
 		f := Finding{Check: c.name}
@@ -238,108 +225,78 @@ func (d *Doctor) space(context.Context) (grade, found, remedy string) {
 }
 
 func (d *Doctor) folders(context.Context) (grade, found, remedy string) {
+	var fs findings
 	for _, dir := range []string{d.State, d.Run} {
-		st, err := os.Stat(dir)
-		switch {
+		switch st, err := os.Stat(dir); {
 		case errors.Is(err, os.ErrNotExist):
-			return gradeOK, dir + " does not exist: no daemon has run here", ""
+			fs.add(gradeOK, "", "%s does not exist yet", dir)
 		case err != nil:
-			return gradeWarning, err.Error(), "run tandem doctor as root to see more"
+			fs.unchecked(dir, host.Why(err), asRoot)
 		case !st.IsDir():
-			return GradeFailure, dir + " is not a directory", "remove it: the daemon creates a directory of that name"
+			fs.add(GradeFailure, "remove it: the daemon creates a directory of that name", "%s is not a directory", dir)
 		case st.Mode().Perm()&0o022 != 0:
-			return GradeFailure, fmt.Sprintf("%s is writable by other users (%v)", dir, st.Mode().Perm()), "chmod go-w " + dir
+			fs.add(GradeFailure, "chmod go-w "+dir, "%s is writable by other users (%v)", dir, st.Mode().Perm())
+		default:
+			fs.add(gradeOK, "", "%s is in order", dir)
 		}
 	}
-	return gradeOK, d.State + ", " + d.Run, ""
+	return fs.merge()
 }
 
-// patience is how long a daemon or a mirror may take to answer.
+// doctorPatience is how long a daemon or a mirror may take to answer.
 const doctorPatience = 5 * time.Second
 
-// info asks the daemon, if one runs.
-func (d *Doctor) info(ctx context.Context) (i client.Info, running bool, err error) {
-	if _, err := os.Stat(filepath.Join(d.Run, "node.sock")); err != nil {
-		return i, false, nil
-	}
-	ctx, stop := context.WithTimeout(ctx, doctorPatience)
-	defer stop()
-	i, err = client.NewClient(d.Run).Info(ctx)
-	return i, err == nil, err
-}
-
-func (d *Doctor) daemon(ctx context.Context) (grade, found, remedy string) {
-	i, running, err := d.info(ctx)
-	switch {
-	case err != nil:
-		return GradeFailure, err.Error(), "start tandem node (systemctl start tandem-node), and see its diagnostics (journalctl -u tandem-node)"
-	case !running:
-		return gradeOK, "not running; only clusters need the daemon", ""
-	case i.Name == "":
-		return gradeWarning, "running, but not in a cluster", "tandem cluster init --address ADDRESS on the first host, tandem cluster join TOKEN on others"
-	case i.Trouble != "" && i.Heard < i.Voters:
-		return GradeFailure, i.Trouble, "check that the other hosts of the cluster are up and reachable"
-	case i.Trouble != "":
-		return GradeFailure, i.Trouble, "follow the advice in that message; tandem events and journalctl -u tandem-node may show more"
-	}
-	return gradeOK, fmt.Sprintf("%s of cluster %s, etcd reached", i.Name, i.Cluster), ""
-}
-
-func (d *Doctor) ports(ctx context.Context) (grade, found, remedy string) {
-	found = fmt.Sprintf("%d to %d", d.Port, d.Port+2)
-	if _, running, err := d.info(ctx); running || err != nil {
-		return gradeOK, found + " are in use by the daemon", ""
-	}
-	for p := d.Port; p < d.Port+3; p++ {
-		ln, err := net.Listen("tcp", ":"+strconv.Itoa(p))
-		if err != nil {
-			return gradeWarning, fmt.Sprintf("port %d: %v", p, cause(err)), "stop what uses it (ss -ltnp), or choose others with --port of tandem cluster init or join"
-		}
-		ln.Close()
-	}
-	return gradeOK, found + " are free for a daemon", ""
-}
-
-// cause is the system's part of a network error.
-func cause(err error) error {
-	var e unix.Errno
-	if errors.As(err, &e) {
-		return e
-	}
-	return err
-}
-
 func (d *Doctor) certificates(context.Context) (grade, found, remedy string) {
-	files, _ := filepath.Glob(filepath.Join(d.State, "pki", "*"))
-	if len(files) == 0 {
-		return gradeOK, "none: this host is not in a cluster, or only root can read its state directory", ""
+	var fs findings
+	var first time.Time
+	dir := filepath.Join(d.State, local.PKIDir)
+	files, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		fs.unchecked(dir, host.Why(err), asRoot)
 	}
-	first := time.Time{}
-	for _, f := range files {
-		switch filepath.Ext(f) {
+	for _, file := range files {
+		switch path := filepath.Join(dir, file.Name()); filepath.Ext(path) {
 		case ".key":
-			if st, err := os.Stat(f); err == nil && st.Mode().Perm()&0o077 != 0 {
-				return GradeFailure, fmt.Sprintf("%s is readable by other users (%v)", f, st.Mode().Perm()), "chmod 600 " + f
+			if st, err := os.Stat(path); err != nil {
+				fs.unchecked(path, host.Why(err), asRoot)
+			} else if st.Mode().Perm()&0o077 != 0 {
+				fs.add(GradeFailure, "chmod 600 "+path, "%s is readable by other users (%v)", path, st.Mode().Perm())
 			}
 		case ".pem":
-			until, soon, err := validUntil(f)
-			remedy := "tandem-node renews it once it reaches another host: see its diagnostics"
-			if filepath.Base(f) == "ca.pem" {
-				remedy = "tandem cluster certificates rotate"
-			}
-			switch {
-			case err != nil:
-				return GradeFailure, fmt.Sprintf("%s: %v", f, err), "restore the file from another host of the cluster or a backup, or remove this host and join again"
-			case d.Now.After(until):
-				return GradeFailure, fmt.Sprintf("%s expired on %s", f, until.Format(time.DateOnly)), "check the clock; if it is right, remove this host from the cluster and join again"
-			case until.Sub(d.Now) < soon:
-				return gradeWarning, fmt.Sprintf("%s expires on %s", f, until.Format(time.DateOnly)), remedy
-			case first.IsZero() || until.Before(first):
+			if until := d.checkCertificate(&fs, path); first.IsZero() || until.Before(first) {
 				first = until
 			}
 		}
 	}
-	return gradeOK, "valid until " + first.Format(time.DateOnly), ""
+	switch {
+	case len(fs) > 0:
+		return fs.merge()
+	case !first.IsZero():
+		return gradeOK, "valid until " + first.Format(time.DateOnly), ""
+	case d.cluster.info.Name != "":
+		return gradeWarning, "could not be checked, because " + dir + " has none", "give the daemon's state directory with --state"
+	}
+	return gradeOK, "none in " + dir + "; only clusters need them", ""
+}
+
+// checkCertificate adds what is wrong with a certificate, and returns when it expires.
+func (d *Doctor) checkCertificate(fs *findings, path string) time.Time {
+	renew := "tandem-node renews it once it reaches another host: see its diagnostics"
+	if filepath.Base(path) == "ca.pem" {
+		renew = "tandem cluster certificates rotate"
+	}
+	until, soon, err := validUntil(path)
+	switch {
+	case errors.Is(err, os.ErrPermission):
+		fs.unchecked(path, err, asRoot)
+	case err != nil:
+		fs.add(GradeFailure, "restore the file from another host of the cluster or a backup, or remove this host and join again", "%s: %v", path, err)
+	case d.Now.After(until):
+		fs.add(GradeFailure, "check the clock; if it is right, remove this host from the cluster and join again", "%s expired on %s", path, until.Format(time.DateOnly))
+	case until.Sub(d.Now) < soon:
+		fs.add(gradeWarning, renew, "%s expires on %s", path, until.Format(time.DateOnly))
+	}
+	return until
 }
 
 // validUntil says when a certificate expires, and how long before that somebody should know:
@@ -362,7 +319,7 @@ func validUntil(file string) (until time.Time, soon time.Duration, err error) {
 
 func (d *Doctor) archive(ctx context.Context) (grade, found, remedy string) {
 	if d.Offline {
-		return gradeOK, "not checked (--offline)", ""
+		return gradeSkipped, "not checked (--offline)", ""
 	}
 	ctx, stop := context.WithTimeout(ctx, doctorPatience)
 	defer stop()

@@ -21,69 +21,73 @@ import (
 
 // routed checks what this host needs for routed cards. Without such a VM, a fault is only a warning.
 func (d *Doctor) routed(ctx context.Context) (grade, found, remedy string) {
-	host, vms := d.routedVMs(ctx)
+	all, host := d.cluster.unchecked("the cluster's VMs"), d.cluster.server()
+	vms := slices.DeleteFunc(slices.Clone(d.cluster.vms), func(v client.VMInfo) bool { _, routed := vmspec.Route(v.Spec); return !routed || host == "" })
 	if len(vms) == 0 {
-		if err := wiring.CheckKernel(); err != nil && os.Geteuid() == 0 {
-			return gradeWarning, "this host could not connect one: " + err.Error(), "a bridge or a tandem switch does not need that"
+		if len(all) == 0 {
+			all.add(gradeOK, "", "this host's daemon lists no VM that has one")
 		}
-		return gradeOK, "this host's daemon lists no VM that has one", ""
+		return append(all, checkKernel()...).merge()
 	}
 	network, err := route.Survey()
 	if err != nil {
-		return gradeWarning, err.Error(), ""
+		all.unchecked("this host's routes", err, "")
+		return all.merge()
 	}
-	var told []string
 	rules := firewallRules(ctx)
 	for _, v := range vms {
 		cfg, _ := vmspec.Route(v.Spec)
 		for _, ip := range cfg.Addresses {
-			f := judgeRouted(observeRouted(ctx, network, host, v, ip), rules)
-			if f.Grade != gradeOK {
-				return f.Grade, fmt.Sprintf("%v of %s: %s", ip, v.Name, f.Found), f.Remedy
+			facts := observeRouted(ctx, network, host, v, ip)
+			for _, f := range append(judgeRouted(facts, rules), checkCloudInit(os.DirFS("/"), ip, facts.onLink)...) {
+				about := fmt.Sprintf("%v of %s: ", ip, v.Name)
+				if f.Grade == gradeOK || f.Grade == gradeSkipped {
+					about = ip.String() + " "
+				}
+				all.add(f.Grade, f.Remedy, "%s", about+f.Found)
 			}
-			told = append(told, fmt.Sprintf("%v %s", ip, f.Found))
 		}
 	}
-	return gradeOK, strings.Join(told, "; ") + passedBy(rules), ""
+	if grade, _, _ := all.merge(); grade == gradeOK {
+		all.add(gradeOK, "", "%s", passedBy(rules))
+	}
+	return all.merge()
 }
 
-// routedVMs returns this host's name and the VMs with a routed card, if it is a server of a cluster.
-func (d *Doctor) routedVMs(ctx context.Context) (host string, vms []client.VMInfo) {
-	ctx, stop := context.WithTimeout(ctx, doctorPatience)
-	defer stop()
-	daemon := client.NewClient(d.Run)
-	hosts, _ := daemon.Nodes(ctx) // the check of the daemon reports why it does not answer
-	at := slices.IndexFunc(hosts, func(h client.NodeInfo) bool { return h.Self && !h.Witness })
-	if at < 0 {
-		return "", nil
+// checkKernel says whether this host could connect a routed card. Only root can try that.
+func checkKernel() (fs findings) {
+	if os.Geteuid() != 0 {
+		fs.add(gradeSkipped, "", "only root can check whether this host could connect one")
+	} else if err := wiring.CheckKernel(); err != nil {
+		fs.add(gradeWarning, "a bridge or a tandem switch does not need that", "this host could not connect one: %v", err)
 	}
-	vms, _ = daemon.VMs(ctx)
-	return hosts[at].Name, slices.DeleteFunc(vms, func(v client.VMInfo) bool { _, routed := vmspec.Route(v.Spec); return !routed })
+	return fs
 }
 
 // routedFacts are what this host finds out about one routed address.
 type routedFacts struct {
-	ip      netip.Addr
-	uplink  string
-	onLink  bool
-	trouble string // that the daemon reports
-	own     bool   // the host has the address itself
-	earlier string // a tc filter on the uplink that comes before tandem's
-	probe   error  // nil also if the guest does not run
+	ip       netip.Addr
+	uplink   string
+	onLink   bool
+	troubles []string // that the daemon reports, each with its remedy after a colon
+	own      bool     // the host has the address itself
+	earlier  string   // a tc filter on the uplink that comes before tandem's
+	off      bool     // the guest does not run, so it was not probed
+	probe    error
 }
 
 func observeRouted(ctx context.Context, network route.Network, host string, v client.VMInfo, ip netip.Addr) routedFacts {
 	uplink, onLink := network.Uplink(ip)
-	f := routedFacts{ip: ip, uplink: uplink.Name, onLink: onLink, own: route.IsOwn(ip), earlier: wiring.EarlierFilter(uplink.Index)}
+	f := routedFacts{ip: ip, uplink: uplink.Name, onLink: onLink, own: route.IsOwn(ip), earlier: wiring.EarlierFilter(uplink.Index), off: v.Primary == nil}
 	for _, c := range v.Health {
 		if c.Kind == client.KindUplink && c.Host == host && c.State == client.Down {
-			f.trouble = c.Detail
+			f.troubles = appendNew(f.troubles, c.Detail)
 		}
 	}
 	if err := wiring.CheckAddress(network, ip); err != nil {
-		f.trouble = err.Error()
+		f.troubles = appendNew(f.troubles, err.Error())
 	}
-	if v.Primary != nil {
+	if !f.off && !f.own {
 		f.probe = route.Ask(ctx, ip, 0, doctorPatience/2)
 	}
 	return f
@@ -107,8 +111,35 @@ func firewallsIn(rules string) (names []string) {
 	return names
 }
 
-// judgeRouted returns the first thing that is in the way of an address. rules are those of this host's firewall.
-func judgeRouted(f routedFacts, rules string) Finding {
+// judgeRouted returns all that is in the way of an address. rules are those of this host's firewall.
+func judgeRouted(f routedFacts, rules string) (fs findings) {
+	for _, trouble := range f.troubles {
+		cause, remedy, _ := strings.Cut(trouble, ": ")
+		fs.add(GradeFailure, remedy, "%s", cause)
+	}
+	if f.uplink == "" {
+		fs.add(GradeFailure, "check this host's addresses and routes", "no Ethernet device has its subnet, or a route to a router")
+	}
+	if f.own {
+		fs.add(gradeWarning, "remove it from this host's network configuration", "this host has the address itself, so its programs and checks do not reach the guest")
+	}
+	if fs = append(fs, judgeProbe(f, rules)...); len(fs) > 0 {
+		return fs
+	}
+	where := "needs BGP or an address agent, behind " + f.uplink
+	if f.onLink {
+		where = "is on the LAN of " + f.uplink
+	}
+	if f.off {
+		fs.add(gradeSkipped, "", "%s, and was not probed because its VM does not run", where)
+	} else {
+		fs.add(gradeOK, "", "%s", where)
+	}
+	return fs
+}
+
+// judgeProbe returns every known reason for which a probe may have failed.
+func judgeProbe(f routedFacts, rules string) (fs findings) {
 	firewall, allow := "this host's firewall", fmt.Sprintf("let UDP packets to port %d of %v out, and their answers in", route.ProbePort, f.ip)
 	if names := firewallsIn(rules); slices.Contains(names, "ufw") {
 		firewall, allow = "ufw", fmt.Sprintf("ufw allow out to %v", f.ip)
@@ -116,33 +147,31 @@ func judgeRouted(f routedFacts, rules string) Finding {
 		firewall = "firewalld"
 	}
 	silent := errors.Is(f.probe, route.ErrSilent)
-	switch {
-	case f.trouble != "":
-		cause, remedy, _ := strings.Cut(f.trouble, ": ")
-		return Finding{Grade: GradeFailure, Found: cause, Remedy: remedy}
-	case f.uplink == "":
-		return Finding{Grade: GradeFailure, Found: "no Ethernet device has its subnet, or a route to a router", Remedy: "check this host's addresses and routes"}
-	case f.own:
-		return Finding{Grade: gradeWarning, Found: "this host has the address itself, so its programs and checks do not reach the guest", Remedy: "remove it from this host's network configuration"}
-	case errors.Is(f.probe, route.ErrFirewall), silent && inputDrops.MatchString(rules) && !tracks.MatchString(rules):
-		return Finding{Grade: GradeFailure, Found: firewall + " drops tandem's probes, so this host can't test the guest", Remedy: allow}
-	case silent && f.earlier != "":
-		return Finding{Grade: GradeFailure, Found: "it does not answer, and the tc filter " + f.earlier + " sees its packets first", Remedy: "check tc filter show dev " + f.uplink + " ingress"}
-	case silent && netdevChain.MatchString(rules):
-		return Finding{Grade: GradeFailure, Found: "it does not answer, and an egress chain of nftables sees its packets", Remedy: "check nft list ruleset netdev"}
-	case silent:
-		return Finding{Grade: gradeWarning, Found: "it does not answer this host's probes",
-			Remedy: fmt.Sprintf("if the guest has booted, check that the network delivers the address and passes UDP port %d", route.ProbePort)}
-	case f.onLink:
-		return Finding{Grade: gradeOK, Found: "is on the LAN of " + f.uplink}
+	dropsAnswers := inputDrops.MatchString(rules) && !tracks.MatchString(rules)
+	if errors.Is(f.probe, route.ErrFirewall) || silent && dropsAnswers {
+		fs.add(GradeFailure, allow, "%s drops tandem's probes, so this host can't test the guest", firewall)
 	}
-	return Finding{Grade: gradeOK, Found: "needs BGP or an address agent, behind " + f.uplink}
+	if silent && f.earlier != "" {
+		fs.add(GradeFailure, "check tc filter show dev "+f.uplink+" ingress", "it does not answer, and the tc filter %s sees its packets first", f.earlier)
+	}
+	if silent && netdevChain.MatchString(rules) {
+		fs.add(GradeFailure, "check nft list ruleset netdev", "it does not answer, and an egress chain of nftables sees its packets")
+	}
+	switch {
+	case f.probe == nil || len(fs) > 0:
+	case silent:
+		fs.add(gradeWarning, fmt.Sprintf("if the guest has booted, check that the network delivers the address and passes UDP port %d", route.ProbePort),
+			"it does not answer this host's probes")
+	default:
+		fs.unchecked("the way to the guest", f.probe, "check this host's addresses and routes")
+	}
+	return fs
 }
 
 // passedBy names the firewalls that an operator might expect to be in the way.
 func passedBy(rules string) string {
 	if names := firewallsIn(rules); len(names) > 0 {
-		return "; the rules of " + strings.Join(names, " and ") + " neither hinder nor protect these guests"
+		return "the rules of " + strings.Join(names, " and ") + " neither hinder nor protect these guests"
 	}
 	return ""
 }

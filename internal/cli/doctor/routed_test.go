@@ -25,14 +25,25 @@ func TestJudgeRouted(t *testing.T) {
 		{routedFacts{probe: route.ErrSilent}, `type filter hook egress device "eth0"`, GradeFailure, "egress chain"},
 		{routedFacts{probe: route.ErrSilent, earlier: "bpf"}, "", GradeFailure, "tc filter"},
 		{routedFacts{own: true}, "", gradeWarning, "has the address itself"},
-		{routedFacts{trouble: "eth0 has no carrier: check the cable"}, "", GradeFailure, "check the cable"},
+		{routedFacts{troubles: []string{"eth0 has no carrier: check the cable"}}, "", GradeFailure, "check the cable"},
+		{routedFacts{probe: route.ErrNoWay}, "", gradeWarning, "could not be checked"},
+		{routedFacts{off: true}, "", gradeSkipped, "not probed"},
 	} {
 		c.facts.ip, c.facts.uplink = netip.MustParseAddr("10.0.0.50"), "eth0"
-		if f := judgeRouted(c.facts, c.rules); f.Grade != c.grade || !strings.Contains(f.Found+" "+f.Remedy, c.says) {
+		var f Finding
+		if f.Grade, f.Found, f.Remedy = judgeRouted(c.facts, c.rules).merge(); f.Grade != c.grade || !strings.Contains(f.Found+" "+f.Remedy, c.says) {
 			t.Errorf("%+v: got %+v", c, f)
 		}
 	}
 	if got := passedBy(ufw + "\n" + docker); !strings.Contains(got, "Docker and ufw") {
 		t.Errorf("got %q", got)
+	}
+}
+
+// No complaint about an address hides another.
+func TestRoutedWithAllFaults(t *testing.T) {
+	facts := routedFacts{troubles: []string{"one: fix it", "two: fix it"}, own: true, earlier: "bpf", probe: route.ErrSilent}
+	if fs := judgeRouted(facts, "-P INPUT DROP\nhook egress device"); len(fs) != 7 {
+		t.Errorf("got %+v", fs)
 	}
 }

@@ -94,7 +94,8 @@ func CheckAddress(network route.Network, ip netip.Addr) error {
 			slices.Reverse(own)
 		}
 		if d.Ethernet && len(own) > 0 && own[0] == ip {
-			return fmt.Errorf("%v is this server's own address on %s: give the VM an unused one", ip, d.Name)
+			return fmt.Errorf("%v is this server's own address on %s: give the VM an unused one. If the address is meant for the VM, "+
+				"remove it from the server's network configuration, where cloud-init puts it on EC2; tandem doctor names the file", ip, d.Name)
 		}
 	}
 	return nil
