@@ -198,3 +198,31 @@ func agentText(a client.AddressAgent) string {
 	add("", a.Secrets)
 	return strings.Join(words, " ")
 }
+
+// watchAgents notes a VM's address agents before its network changes. The function that it returns says what has become of them.
+func watchAgents(ctx context.Context, w io.Writer, daemon *client.Client, vm string) (tell func()) {
+	agents := func() ([]client.AddressInfo, error) {
+		list, err := daemon.Addresses(ctx)
+		return slices.DeleteFunc(list, func(i client.AddressInfo) bool { return i.VM != vm || i.Agent == "" }), err
+	}
+	before, _ := agents() // The change itself reports a daemon that does not answer.
+	return func() {
+		after, err := agents()
+		if err != nil {
+			return
+		}
+		for _, was := range before {
+			kept := slices.IndexFunc(after, func(i client.AddressInfo) bool { return i.Address == was.Address })
+			heir := slices.IndexFunc(after, func(i client.AddressInfo) bool { return i.Address.Is4() == was.Address.Is4() && i.Agent == was.Agent })
+			switch {
+			case kept >= 0 && after[kept].Trouble != "": // such as that a daemon of release 0.10 has left the agent behind
+				fmt.Fprintf(w, "The agent of %v has a problem: %s\n", was.Address, after[kept].Trouble)
+			case kept >= 0:
+			case heir >= 0:
+				fmt.Fprintf(w, "The agent %s now moves %v instead of %v. Check it with: tandem address test %s\n", was.Agent, after[heir].Address, was.Address, vm)
+			default:
+				fmt.Fprintf(w, "%s no longer has %v, so its agent is deleted: %s\n", vm, was.Address, agentText(was.AddressAgent))
+			}
+		}
+	}
+}

@@ -36,6 +36,10 @@ func setCommand() *cobra.Command {
 			// These three have fields of their own, which older daemons understand too.
 			q.CPUs, q.Memory, q.Service = take(q.Settings, "cpus", &s.CPUs), take(q.Settings, "memory", &s.Memory), take(q.Settings, "service_port", &s.Service)
 			daemon := a.client()
+			tellAgents := func() {}
+			if c.Flags().Changed("network") {
+				tellAgents = watchAgents(ctx, c.ErrOrStderr(), daemon, list[0])
+			}
 			err := confirmed(yes, func(force bool) error {
 				q.Force = force
 				return daemon.ChangeVM(ctx, list[0], q)
@@ -43,6 +47,7 @@ func setCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			tellAgents()
 			v, err := daemon.VM(ctx, list[0])
 			if err != nil {
 				return err

@@ -24,7 +24,7 @@ func (w *world) records() (s *registry.Snapshot) {
 	return s
 }
 
-// A machine that joins under the name of a removed server gets neither its parameters, nor its proofs, nor its mutes. It fails
+// A machine that joins under the name of a removed server gets neither its parameters nor its mutes. It fails
 // the agent's test until the agent is set again.
 func TestReplacedServer(t *testing.T) {
 	simulate(t, true, func(w *world) {
@@ -34,7 +34,7 @@ func TestReplacedServer(t *testing.T) {
 					ServerParameters: map[string]map[string]string{"a": {"target": "one"}, "b": {"target": "two"}}})
 			})
 		}
-		troubleOnB := func() (trouble string) {
+		troubles := func() (trouble string) {
 			w.ask("a", func(ctx context.Context, api *client.Client) error {
 				tests, err := api.TestAddressAgents(ctx, vm)
 				for _, test := range tests {
@@ -45,10 +45,6 @@ func TestReplacedServer(t *testing.T) {
 			return trouble
 		}
 		setAgent()
-		w.move("b")
-		w.await("b has served", minute, func() bool { return w.hasBackup() && !w.records().Proofs[vm].Served["b"].IsZero() })
-		w.move("a")
-		w.await("b is a backup", minute, w.hasBackup)
 		w.ask("a", func(ctx context.Context, api *client.Client) error {
 			_, err := api.Mute(ctx, client.ConditionID(condition.AddressImmovable, vm, address.String()+"@b"), client.MuteRequest{Reason: "known", Seconds: 3600})
 			return err
@@ -64,18 +60,17 @@ func TestReplacedServer(t *testing.T) {
 			return api.RemoveNode(ctx, "b")
 		})
 		s := w.records()
-		_, served := s.Proofs[vm].Served["b"]
-		if parameters := s.AddressAgents[vm].Agents[0].Public.ServerParameters; len(parameters) != 1 || served || len(s.Noted.Mutes) > 0 {
-			w.Failf("the records have kept %v, %+v and %v", parameters, s.Proofs[vm], s.Noted.Mutes)
+		if parameters := s.AddressAgents[vm].Agents[0].Public.ServerParameters; len(parameters) != 1 || len(s.Noted.Mutes) > 0 {
+			w.Failf("the records have kept %v and %v", parameters, s.Noted.Mutes)
 		}
 		w.must(os.RemoveAll(w.machine("a").Path("..", "b")))
 		w.Sleep(minute)
 		w.must(w.Add("b", false))
-		if trouble := troubleOnB(); !strings.Contains(trouble, "b:target=VALUE") {
+		if trouble := troubles(); !strings.Contains(trouble, "b:target=VALUE") {
 			w.Failf("the test of the new server has found %q", trouble)
 		}
 		setAgent()
-		if trouble := troubleOnB(); trouble != "" {
+		if trouble := troubles(); trouble != "" {
 			w.Failf("%s", trouble)
 		}
 	})

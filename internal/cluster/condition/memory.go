@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"tandem/client"
@@ -97,6 +98,26 @@ func (m Memory) With(mute Mute) Memory {
 func (m Memory) Without(id string) Memory {
 	m.Mutes = slices.DeleteFunc(slices.Clone(m.Mutes), func(mute Mute) bool { return mute.Condition == id })
 	return m
+}
+
+// WithoutHost removes the mutes whose subjects name a host. others are the remaining hosts, whose names may contain that one.
+func (m Memory) WithoutHost(host string, others []string) Memory {
+	m.Mutes = slices.DeleteFunc(slices.Clone(m.Mutes), func(mute Mute) bool {
+		return mute.names(host) && !slices.ContainsFunc(others, func(o string) bool { return strings.Contains(o, host) && mute.names(o) })
+	})
+	return m
+}
+
+// separators are what stands between the words of a subject in an ID.
+var separators = strings.NewReplacer("@", "-", ":", "-", "/", "-")
+
+// names reports whether the subject of the mute's ID has a host's name as a word.
+func (m Mute) names(host string) bool {
+	_, subject, _ := strings.Cut(m.Condition, ":")
+	if m.VM != "" {
+		_, subject, _ = strings.Cut(subject, ":")
+	}
+	return strings.Contains("-"+separators.Replace(subject)+"-", "-"+host+"-")
 }
 
 // Follow notes when the current conditions have begun, and drops the mutes that have ended. It reports whether anything has changed.

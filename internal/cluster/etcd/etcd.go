@@ -107,6 +107,7 @@ type Client struct {
 	c      *clientv3.Client
 	guard  guard
 	fence  *fence // nil for an Arbiter, whose writes all have conditions, and must take one round trip
+	rules  Rules  // nil unless Enforce was called
 	view   view
 	probes stopwatch
 	leader atomic.Pointer[Client] // a Hearing's connection to the leader, or nil

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +24,8 @@ import (
 var prefixes = []string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/", "fillings/", "schedules/", "templates/", "storage/",
 	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/", "progress/", "options/", "fence-devices/", "origins/",
 	"address-agents/"}
+
+const agentsKey = root + "address-agents/"
 
 // Load is like Current, but the caller may change any part of the result.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
@@ -181,8 +184,8 @@ func (c *Client) swap(ctx context.Context, s *registry.Snapshot, key string, v a
 	return c.swapIf(ctx, s, nil, key, v, more...)
 }
 
-// swapIf is swap with further conditions. The fields of the record that this release does not know stay as they are.
-func (c *Client) swapIf(ctx context.Context, s *registry.Snapshot, also []clientv3.Cmp, key string, v any, more ...clientv3.Op) error {
+// replace is swapIf without the Rules. The fields of the record that this release does not know stay as they are.
+func (c *Client) replace(ctx context.Context, s *registry.Snapshot, also []clientv3.Cmp, key string, v any, more ...clientv3.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if holder, ok := v.(registry.SecretHolder); ok {
@@ -226,7 +229,8 @@ func (c *Client) SaveDeadNode(ctx context.Context, s *registry.Snapshot, n clien
 func (c *Client) SaveTrust(ctx context.Context, s *registry.Snapshot, t registry.Trust, out ...string) error {
 	var more []clientv3.Op
 	for _, name := range out {
-		more = append(more, clientv3.OpDelete(root+"nodes/"+name), clientv3.OpDelete(inventoriesKey+name), clientv3.OpDelete(root+"fence-devices/"+name))
+		more = append(more, clientv3.OpDelete(root+"nodes/"+name), clientv3.OpDelete(inventoriesKey+name), clientv3.OpDelete(root+"fence-devices/"+name),
+			clientv3.OpDelete(joiningKey+name))
 		if name != c.cfg.Node { // this transaction may change its own fence
 			more = append(more, clientv3.OpDelete(fencesKey+name))
 		}
@@ -243,13 +247,36 @@ func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v client.VM
 	if err != nil {
 		return err
 	}
-	return c.swap(ctx, s, root+"vms/"+v.Name, v,
+	err = c.swap(ctx, s, root+"vms/"+v.Name, v,
 		append(dropDiscards(s, v), dropEvents(v.Name), dropDays(v.Name), putVariables(v.Name, v.Variables), clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))...)
+	if errors.Is(err, ErrChanged) {
+		if now, _ := c.Current(ctx); now != nil { // without it, the first error says enough
+			if other, exists := now.VM(v.Name); exists && !other.Made.Equal(v.Made) {
+				return client.Failure{Code: http.StatusConflict, Err: now.Free(v.Name)}
+			}
+		}
+	}
+	return err
 }
 
 // SaveVM changes what is wanted.
 func (c *Client) SaveVM(ctx context.Context, s *registry.Snapshot, v client.VM) error {
 	return c.swap(ctx, s, root+"vms/"+v.Name, v, dropDiscards(s, v)...)
+}
+
+// SaveMovedVM is SaveVM for a VM that has begun to use another disk. Its record must say so whatever the Rules are.
+func (c *Client) SaveMovedVM(ctx context.Context, s *registry.Snapshot, v client.VM) error {
+	return c.replace(ctx, s, nil, root+"vms/"+v.Name, v, dropDiscards(s, v)...)
+}
+
+// SaveVMAndAgents is SaveVM, and replaces the VM's address agents in the same transaction. Their secrets must be those of s.
+func (c *Client) SaveVMAndAgents(ctx context.Context, s *registry.Snapshot, v client.VM, agents []registry.AddressAgent) error {
+	key := agentsKey + v.Name
+	op := clientv3.OpDelete(key)
+	if len(agents) > 0 {
+		op = clientv3.OpPut(key, keepUnknown(s.Stored[key], registry.AddressAgents{Made: v.Made, Agents: agents}))
+	}
+	return c.swapIf(ctx, s, []clientv3.Cmp{unchanged(key, s.Mods[key])}, root+"vms/"+v.Name, v, append(dropDiscards(s, v), op)...)
 }
 
 // SaveVMOfClaim is SaveVM, if the VM's claim is still that of the snapshot too.
@@ -261,7 +288,7 @@ func (c *Client) SaveVMOfClaim(ctx context.Context, s *registry.Snapshot, v clie
 // ForgetVM removes all of a VM but its claim and its events.
 func (c *Client) ForgetVM(ctx context.Context, s *registry.Snapshot, name string) error {
 	return c.swap(ctx, s, root+"vms/"+name, nil, clientv3.OpDelete(root+"secrets/"+name), clientv3.OpDelete(root+"check-secrets/"+name), putVariables(name, nil), dropDays(name),
-		clientv3.OpDelete(root+"address-agents/"+name), clientv3.OpDelete(root+"states/"+name), clientv3.OpDelete(root+"copies/"+name+"/", clientv3.WithPrefix()),
+		clientv3.OpDelete(agentsKey+name), clientv3.OpDelete(root+"states/"+name), clientv3.OpDelete(root+"copies/"+name+"/", clientv3.WithPrefix()),
 		clientv3.OpDelete(root+"fillings/"+name), clientv3.OpDelete(root+"schedules/"+name), clientv3.OpDelete(root+"templates/"+name),
 		clientv3.OpDelete(root+"verifications/"+name), clientv3.OpDelete(root+"forks/"+name), clientv3.OpDelete(root+"proofs/"+name), clientv3.OpDelete(root+"archive-checks/"+name))
 }

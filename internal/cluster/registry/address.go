@@ -4,6 +4,7 @@ package registry
 
 import (
 	"encoding/json"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -22,6 +23,34 @@ type AddressAgent struct {
 	ID     string              `json:"id"` // changes with its settings
 	Public client.AddressAgent `json:"public"`
 	Sealed string              `json:"sealed,omitempty"` // its secrets, as JSON
+
+	Servers []string `json:"servers,omitempty"` // for which the agent was set, and which are still members; release 0.10 did not note them
+	Dropped []string `json:"dropped,omitempty"` // the names of the parameters that removed servers had
+}
+
+// Without returns the agent after the removal of a server. members are the servers that stay.
+func (a AddressAgent) Without(server string, members []string) AddressAgent {
+	if a.Servers == nil {
+		a.Servers = members
+	}
+	a.Servers = slices.DeleteFunc(slices.Clone(a.Servers), func(name string) bool { return name == server })
+	a.Dropped = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(a.Dropped), maps.Keys(a.Public.ServerParameters[server])))))
+	a.Public.ServerParameters = maps.Clone(a.Public.ServerParameters)
+	delete(a.Public.ServerParameters, server)
+	return a
+}
+
+// Lacks lists the parameters that a server may need but has no value for. These were given for single servers, before this one joined.
+func (a AddressAgent) Lacks(server string) []string {
+	if a.Servers == nil && a.Dropped == nil || slices.Contains(a.Servers, server) {
+		return nil
+	}
+	names := slices.Clone(a.Dropped)
+	for _, parameters := range a.Public.ServerParameters {
+		names = slices.AppendSeq(names, maps.Keys(parameters))
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return a.Public.Parameters[name] != "" })
 }
 
 // MapSecrets implements SecretHolder.
@@ -47,7 +76,8 @@ func (a AddressAgent) Open(unseal func(string) (string, error)) (client.AddressA
 	return whole, err
 }
 
-// AgentsOf returns a VM's address agents, including the agents of addresses that it no longer has. The list must not be modified.
+// AgentsOf returns a VM's address agents. Release 0.10 may have left some for addresses that the VM no longer has. The list
+// must not be modified.
 func (s *Snapshot) AgentsOf(v client.VM) []AddressAgent {
 	if r := s.AddressAgents[v.Name]; r.Made.Equal(v.Made) {
 		return r.Agents

@@ -99,6 +99,19 @@ func (s *Snapshot) Proof(v client.VM) Proof {
 	return p
 }
 
+// Without returns the proof without what it says about a host.
+func (p Proof) Without(host string) Proof {
+	p.Passed = slices.DeleteFunc(slices.Clone(p.Passed), func(t HostTest) bool { return t.Host == host })
+	p.Suspects = slices.DeleteFunc(slices.Clone(p.Suspects), func(h string) bool { return h == host })
+	p.Served, p.Barred = maps.Clone(p.Served), maps.Clone(p.Barred)
+	delete(p.Served, host)
+	delete(p.Barred, host)
+	if p.Server == host {
+		p.Server, p.Serving = "", false
+	}
+	return p
+}
+
 // AddressesIn lists the addresses at which the guest has answered in a segment.
 func (p Proof) AddressesIn(in Segment) (list []netip.Addr) {
 	for _, a := range p.Addresses {

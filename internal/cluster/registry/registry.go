@@ -89,6 +89,16 @@ func (s *Snapshot) Node(name string) (client.Node, bool) {
 	return client.Node{}, false
 }
 
+// ServerNames lists the members that are not witnesses.
+func (s *Snapshot) ServerNames() (names []string) {
+	for _, h := range s.Nodes {
+		if !h.Witness {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}
+
 // VM returns a VM by name.
 func (s *Snapshot) VM(name string) (client.VM, bool) {
 	for _, v := range s.VMs {

@@ -3,16 +3,11 @@
 package specs
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"tandem/client"
-	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
 
@@ -75,18 +70,4 @@ func setsAddress(word string) bool {
 		return err == nil || strings.HasPrefix(first, "[")
 	}
 	return false
-}
-
-// CheckBeside refuses cards with which a VM could not run beside the others: a MAC address or a routed
-// address that is taken, or a tap device of the VM that it was made from.
-func CheckBeside(s *registry.Snapshot, v client.VM, first string) error {
-	old, _ := s.VM(first)
-	for _, c := range vmspec.Cards(v.Spec) {
-		cfg, _ := c.Tap()
-		same := func(o nic.Card) bool { other, _ := o.Tap(); return other.Name == cfg.Name }
-		if cfg.Bridge != "" && slices.ContainsFunc(vmspec.Cards(old.Spec), same) {
-			return api.Refuse("%s has the tap device %s: choose another name with --network", first, cfg.Name)
-		}
-	}
-	return cmp.Or(CheckRoute(s, v), CheckMACs(s, v))
 }

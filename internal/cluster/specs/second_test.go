@@ -26,11 +26,11 @@ func TestMakeSecond(t *testing.T) {
 			t.Errorf("%s: %+v, with the warnings %q", line, v.Spec, warnings)
 		}
 		s := &registry.Snapshot{VMs: []client.VM{first}}
-		if err := CheckBeside(s, v, "db"); err != nil {
+		if err := CheckCards(s, v); err != nil {
 			t.Error(err)
 		}
 		MakeSecond(&v, "db", []string{"tap:db0,bridge=br1"})
-		if err := CheckBeside(s, v, "db"); err == nil || !strings.Contains(err.Error(), "has the tap device db0") {
+		if err := CheckCards(s, v); err == nil || !strings.Contains(err.Error(), "has the tap device db0") {
 			t.Errorf("the first VM's tap: %v", err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 
 	"tandem/client"
@@ -63,11 +64,25 @@ func describe(s *registry.Snapshot, v client.VM, address netip.Addr) client.Addr
 		if h.Name == s.Claims[v.Name].Node && s.Copies[v.Name][h.Name].Alive {
 			i.Primary, i.Arrival = h.Name, r.Arrival
 		}
-		if r.Agent == agent.ID && r.Trouble != "" {
-			i.Trouble = client.Joined(i.Trouble, "on "+h.Name+", "+r.Trouble)
+		trouble := ""
+		if r.Agent == agent.ID {
+			trouble = r.Trouble
+		}
+		if trouble = cmp.Or(trouble, whyUnset(agent, h.Name)); trouble != "" && !h.Witness {
+			i.Trouble = client.Joined(i.Trouble, "on "+h.Name+", "+trouble)
 		}
 	}
 	return i
+}
+
+// whyUnset says which parameters a new server lacks, or returns "". No agent's own validation can be trusted to notice that.
+func whyUnset(a registry.AddressAgent, server string) string {
+	names := a.Lacks(server)
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the agent was set before %s joined, so it has no %s for that server: repeat tandem address set, with %[1]s:%[3]s=VALUE if it needs one",
+		server, strings.Join(names, " and "), names[0])
 }
 
 // Set stores the agent of an address.
@@ -75,6 +90,9 @@ func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (no
 	c, s, v, err := as.Records.LoadVM(ctx, vm)
 	if err != nil {
 		return none, err
+	}
+	if v.Deleted {
+		return none, api.Refuse("%s is being deleted, and can no longer be changed", vm)
 	}
 	card, routed := vmspec.Route(v.Spec)
 	if !routed {
@@ -84,14 +102,14 @@ func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (no
 		return none, err
 	}
 	for _, server := range slices.Sorted(maps.Keys(a.ServerParameters)) {
-		if !slices.Contains(servers(s), server) {
+		if !slices.Contains(s.ServerNames(), server) {
 			return none, api.Refuse("there are parameters for %.63q, which is not a server of this cluster: see tandem nodes", server)
 		}
 	}
-	if err := ocf.Check(a, servers(s)...); err != nil {
+	if err := ocf.Check(a, s.ServerNames()...); err != nil {
 		return none, api.Fail(http.StatusBadRequest, err)
 	}
-	record := registry.AddressAgent{ID: rand.Text(), Public: ocf.Public(a)}
+	record := registry.AddressAgent{ID: rand.Text(), Public: ocf.Public(a), Servers: s.ServerNames()}
 	if len(a.Secrets) > 0 {
 		text, _ := json.Marshal(a.Secrets) // strings always have an encoding
 		record.Sealed = string(text)
@@ -145,15 +163,6 @@ func otherAgents(s *registry.Snapshot, v client.VM, address netip.Addr) []regist
 	return slices.DeleteFunc(slices.Clone(s.AgentsOf(v)), func(a registry.AddressAgent) bool { return a.Public.Address == address })
 }
 
-func servers(s *registry.Snapshot) (names []string) {
-	for _, h := range s.Nodes {
-		if !h.Witness {
-			names = append(names, h.Name)
-		}
-	}
-	return names
-}
-
 func (as *Agents) save(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, agents []registry.AddressAgent, request string) error {
 	record := &registry.AddressAgents{Made: v.Made, Agents: agents}
 	if len(agents) == 0 {
@@ -172,7 +181,7 @@ func (as *Agents) Test(ctx context.Context, vm string) ([]client.AddressTest, er
 	if err != nil {
 		return nil, err
 	}
-	names := servers(s)
+	names := s.ServerNames()
 	found := make([][]client.AddressTest, len(names))
 	var asking sync.WaitGroup
 	for at, name := range names {

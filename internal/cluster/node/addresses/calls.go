@@ -109,8 +109,10 @@ func (ac *Controller) rehearseIfDue(ctx context.Context, w *watch, vm string, ag
 // rehearse runs ocf.Validate, notes the outcome for the status, and returns what is wrong.
 func (ac *Controller) rehearse(ctx context.Context, vm string, agent registry.AddressAgent) (trouble string) {
 	defer ac.Due.Raise()
-	if err := ac.run(ctx, vm, agent, ocf.Validate, rehearsalTime); err != nil {
-		trouble = err.Error()
+	if trouble = whyUnset(agent, ac.records.Self()); trouble == "" {
+		if err := ac.run(ctx, vm, agent, ocf.Validate, rehearsalTime); err != nil {
+			trouble = err.Error()
+		}
 	}
 	ac.mu.Lock()
 	defer ac.mu.Unlock()

@@ -111,6 +111,11 @@ func (hs *Hosts) Remove(ctx context.Context, name string, query url.Values) (str
 			err = fmt.Errorf("%s was removed from the cluster, but is still a member of etcd: run the command again: %w", name, err)
 		}
 	}
+	if err == nil {
+		forgetting, cancel := context.WithTimeout(ctx, local.FindTime)
+		defer cancel()
+		_ = hs.records.ForgetServer(forgetting, name) // The admission of a machine with that name repeats this.
+	}
 	return struct{}{}, err
 }
 

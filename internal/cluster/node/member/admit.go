@@ -24,6 +24,8 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/unique"
+	"tandem/internal/cluster/registry"
 )
 
 // Admitter lets other hosts join, and serves them afterwards.
@@ -161,6 +163,26 @@ func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admiss
 	if q.Release < client.Release09 && s.Trust.SealsSecrets() {
 		return a, fmt.Errorf("this cluster encrypts its secrets, which needs release %v or later: upgrade %s, and join again", client.Release09, q.Name)
 	}
+	var list []etcd.Member
+	if ad.records.Settings().Embedded {
+		if list, err = c.Members(ctx); err != nil {
+			return a, err
+		}
+	}
+	if err := checkAddressFree(s, list, q); err != nil {
+		return a, err
+	}
+	if err := c.ReserveName(ctx, q.Name, q.Peer); err != nil {
+		return a, err
+	}
+	defer func() {
+		if err != nil {
+			_ = c.ReleaseName(ctx, q.Name, q.Peer) // otherwise the reservation expires
+		}
+	}()
+	if err := ad.forgetPredecessor(ctx, c, s, q); err != nil {
+		return a, err
+	}
 	if a, err = ad.keys.issue(s.Trust, q.Request, q.Name, q.Address, q.Witness); err != nil {
 		return a, err
 	}
@@ -179,20 +201,33 @@ func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admiss
 		}
 		return a, nil
 	}
-	list, err := c.Members(ctx)
-	if err != nil {
-		return a, err
-	}
 	if len(list)-len(records.Voters(list)) >= etcd.MaxLearners && len(records.Voters(list)) >= fewVoters {
 		return a, nil // there are enough spares, so the new host uses etcd without a member of its own
 	}
-	for _, m := range list {
-		if _, is := s.Node(m.Name); is && m.Peer == q.Peer {
-			return a, fmt.Errorf("%s is the address of node %s: give this host's own address, or run tandem cluster remove %s first if this host replaces that node", q.Address, m.Name, m.Name)
-		}
-	}
 	a.Members, err = c.AddMember(ctx, q.Name, q.Peer)
 	return a, err
+}
+
+// checkAddressFree refuses a host whose address belongs to another machine or to a VM.
+func checkAddressFree(s *registry.Snapshot, members []etcd.Member, q admissionRequest) error {
+	for _, m := range members {
+		if _, is := s.Node(m.Name); is && m.Peer == q.Peer {
+			return fmt.Errorf("%s is the address of node %s: give this host's own address, or run tandem cluster remove %s first if this host replaces that node", q.Address, m.Name, m.Name)
+		}
+	}
+	_, err := unique.Rules{}.Node(s, client.Node{Name: q.Name, Address: q.Address})
+	return err
+}
+
+// forgetPredecessor deletes what is left of a removed machine with the new host's name. Its removal may have been interrupted, or
+// done by an older daemon.
+func (ad *Admitter) forgetPredecessor(ctx context.Context, c *etcd.Client, s *registry.Snapshot, q admissionRequest) error {
+	if _, hadDisks := s.Storage[q.Name]; hadDisks && q.Witness { // A server replaces that report with its own.
+		if err := c.SaveStorage(ctx, s, q.Name, nil); err != nil {
+			return err
+		}
+	}
+	return ad.records.ForgetServer(ctx, q.Name)
 }
 
 // CreateToken returns a new join token.

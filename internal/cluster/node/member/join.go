@@ -164,6 +164,9 @@ func (mb *Member) register(ctx context.Context) error {
 			rec.Member = server.ID()
 		}
 		if was, is := s.Node(rec.Name); is {
+			if was.MachineKey != "" && was.MachineKey != rec.MachineKey && was.Join != rec.Join {
+				return fmt.Errorf("another host, at %s, has joined as %s: join with another name", was.Address, rec.Name)
+			}
 			was.Member, rec = rec.Member, was
 		}
 		if err = c.SaveNode(ctx, s, rec); !errors.Is(err, etcd.ErrChanged) {

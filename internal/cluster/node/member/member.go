@@ -285,10 +285,13 @@ func (mb *Member) withdrawMember(set *local.Settings) error {
 	}
 	for _, m := range list {
 		if m.Peer == set.PeerURL() {
-			return c.RemoveMember(ctx, m.ID)
+			err = c.RemoveMember(ctx, m.ID)
 		}
 	}
-	return nil
+	if err == nil {
+		_ = c.ReleaseName(ctx, set.Name, set.PeerURL()) // otherwise the reservation expires
+	}
+	return err
 }
 
 // finishJoin waits for the vote of a new member, and then enters the host in the records.

@@ -34,7 +34,7 @@ func (rc *Records) Edit(ctx context.Context, vm string, change func(*client.VM))
 // vmStore is what edit needs of etcd.
 type vmStore interface {
 	Load(context.Context) (*registry.Snapshot, error)
-	SaveVM(context.Context, *registry.Snapshot, client.VM) error
+	SaveMovedVM(context.Context, *registry.Snapshot, client.VM) error
 }
 
 func edit(ctx context.Context, store vmStore, vm string, timeout time.Duration, change func(*client.VM)) (client.VM, error) {
@@ -57,7 +57,7 @@ func edit(ctx context.Context, store vmStore, vm string, timeout time.Duration, 
 		}
 		v = next
 		v.NoteRequest(RequestOf(ctx))
-		err = store.SaveVM(ctx, s, v)
+		err = store.SaveMovedVM(ctx, s, v)
 		unanswered = unanswered || Silent(err)
 		return err
 	})

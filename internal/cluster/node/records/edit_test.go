@@ -26,7 +26,7 @@ func (f *flakyStore) Load(context.Context) (*registry.Snapshot, error) {
 	return &registry.Snapshot{VMs: []client.VM{f.vm}}, nil
 }
 
-func (f *flakyStore) SaveVM(_ context.Context, _ *registry.Snapshot, v client.VM) error {
+func (f *flakyStore) SaveMovedVM(_ context.Context, _ *registry.Snapshot, v client.VM) error {
 	if f.lostWrites--; f.lostWrites >= 0 {
 		return etcd.ErrSilent
 	}

@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/unique"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/split"
 )
@@ -65,6 +66,7 @@ func (rc *Records) Self() string {
 
 // Connect makes a client the one that all parts use.
 func (rc *Records) Connect(c *etcd.Client) {
+	c.Enforce(unique.Rules{})
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	rc.client = c

@@ -5,9 +5,11 @@ package stores
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
@@ -36,7 +38,7 @@ func MakeDisks(ctx context.Context, s *client.Spec) (made newDisks, err error) {
 			has := d.Size()
 			d.Close()
 			if has < s.Sizes[i] {
-				made.Drop()
+				made.drop()
 				return newDisks{}, api.Refuse("disk %s already exists and has %d MiB, not %d: omit the size, or grow the disk first with tandem store resize", disk, has>>20, s.Sizes[i]>>20)
 			}
 			continue
@@ -44,7 +46,7 @@ func MakeDisks(ctx context.Context, s *client.Spec) (made newDisks, err error) {
 			continue // The server can't be asked, so the requested size is trusted.
 		}
 		if err := nbd.Make(ctx, disk, s.Sizes[i]); err != nil {
-			made.Drop()
+			made.drop()
 			return newDisks{}, api.Refuse("%w", err)
 		}
 		made.Slots, made.disks = append(made.Slots, i), append(made.disks, disk)
@@ -52,8 +54,18 @@ func MakeDisks(ctx context.Context, s *client.Spec) (made newDisks, err error) {
 	return made, nil
 }
 
-// Drop deletes the disks again, because their VM could not be created.
-func (m newDisks) Drop() {
+// DropUnused deletes the disks again, because the VM v could not be created. It spares those that a simultaneous request has
+// given to another VM, which may have the same name.
+func (m newDisks) DropUnused(ctx context.Context, s *registry.Snapshot, v client.VM) {
+	isOther := func(o client.VM) bool { return o.Name != v.Name || !o.Made.Equal(v.Made) }
+	m.disks = slices.DeleteFunc(slices.Clone(m.disks), func(disk string) bool {
+		_, used := UsedBy(ctx, s, "", client.Disk(disk), isOther)
+		return used
+	})
+	m.drop()
+}
+
+func (m newDisks) drop() {
 	ctx, cancel := context.WithTimeout(context.Background(), storeTime)
 	defer cancel()
 	for _, disk := range m.disks {
@@ -87,7 +99,7 @@ func MakeAll(ctx context.Context, s client.Spec, slots []int) (made newDisks, er
 			continue
 		}
 		if err := nbd.Make(ctx, disk, s.Sizes[i]); err != nil {
-			made.Drop()
+			made.drop()
 			return newDisks{}, api.Refuse("%w; choose another location with --disk", err)
 		}
 		made.Slots, made.disks = append(made.Slots, i), append(made.disks, disk)

@@ -23,8 +23,8 @@ import (
 )
 
 // Two VMs that write to one disk corrupt it. The rule: a writable disk belongs to one VM, unless all its VMs share it on purpose.
-// The records say which VM owns a disk, whether that VM runs or not, and a request for an owned disk is refused. That check is not
-// atomic, and can't see other clusters. So the store also records an owner (package store, owner.go), and keeps a second VM out.
+// The records say which VM owns a disk, whether that VM runs or not, and a request for an owned disk is refused (package unique). That
+// check can't see other clusters. So the store also records an owner (package store, owner.go), and keeps a second VM out.
 // Other NBD servers have no such owner, so only the first check protects their disks.
 
 // UsedBy finds a VM other than vm that has a disk, among the VMs for which counts is true.

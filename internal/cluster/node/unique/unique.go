@@ -24,7 +24,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/nic"
 )
 
 // Rules implements etcd.Rules.
@@ -33,7 +33,7 @@ type Rules struct{}
 // VM checks a VM's new cards and disks.
 func (Rules) VM(ctx context.Context, s *registry.Snapshot, v client.VM) (takes bool, err error) {
 	was, _ := s.VM(v.Name)
-	cards := gained(specs.CardsOf(v), specs.CardsOf(was), func(c site.Card) string { return fmt.Sprint(c.Network, c.VLAN, c.MAC) })
+	cards := gained(specs.CardsOf(v), specs.CardsOf(was), func(c nic.Card) string { return fmt.Sprint(c.Network().String(), c.VLAN, c.MAC) })
 	if len(cards) > 0 {
 		err = specs.CheckCards(s, v)
 	}

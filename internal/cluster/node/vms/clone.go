@@ -55,7 +55,7 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 		return client.VM{}, err
 	}
 	if len(q.Networks) > 0 {
-		if err := specs.CheckBeside(s, v, old.Name); err != nil {
+		if err := specs.CheckCards(s, v); err != nil {
 			return client.VM{}, err
 		}
 		bridges, err := cr.finder.SurveyCards(ctx, s, v.Spec)
@@ -88,7 +88,7 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 		err = cr.filler.Begin(ctx, v, host, f, enter)
 	}
 	if err != nil {
-		made.Drop()
+		made.DropUnused(ctx, cr.records.Newest(), v)
 	}
 	return v, err
 }

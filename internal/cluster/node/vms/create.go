@@ -96,7 +96,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 		return nil, err
 	}
 	v := client.VM{Name: q.Name, Revision: 1, Asked: 1, Power: q.Start, FT: q.FT, Made: time.Now().UTC(), Spec: q.Spec}
-	if err := cmp.Or(specs.CheckRoute(s, v), specs.CheckMACs(s, v)); err != nil {
+	if err := specs.CheckCards(s, v); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(observe.CheckBackups(s, v.Spec), checkRelease(s, v.Spec, client.Spec{}),
@@ -141,7 +141,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 		err = enter(ctx)
 	}
 	if err != nil {
-		made.Drop()
+		made.DropUnused(ctx, cr.records.Newest(), v)
 	}
 	return v, err
 }
@@ -174,9 +174,6 @@ func (cr *Creator) firstFilling(v client.VM, made []int) (disks.Filling, error) 
 
 // register enters a new VM in the records, with its disks and certificates.
 func (cr *Creator) register(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
-	if err := specs.CheckRoute(s, v); err != nil { // A rewind has checked this too, but possibly long ago.
-		return err
-	}
 	if err := stores.Acquire(ctx, s, v.Name, v.Spec.Disks...); err != nil {
 		return err
 	}

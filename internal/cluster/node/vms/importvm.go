@@ -110,7 +110,7 @@ func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q clien
 	if err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
-	if err := specs.CheckBeside(s, p.vm, h.VM); err != nil {
+	if err := specs.CheckCards(s, p.vm); err != nil {
 		return nil, err
 	}
 	bridges, err := cr.finder.SurveyCards(ctx, s, *spec)
@@ -200,7 +200,7 @@ func (cr *Creator) EnterImported(ctx context.Context, v client.VM, f disks.Filli
 		return err
 	}
 	if err := cr.enter(ctx, c, s, v, "created from the imported snapshot "+f.Snapshot, nil); err != nil {
-		made.Drop()
+		made.DropUnused(ctx, cr.records.Newest(), v)
 		return err
 	}
 	cr.cache.Spread(ctx, s, v.Spec)

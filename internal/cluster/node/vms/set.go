@@ -153,7 +153,7 @@ func (ed *Editor) checkChangedCards(ctx context.Context, s *registry.Snapshot, v
 	if err := api.Need(ctx, client.Admin); err != nil { // the guest could be connected to any bridge of a host
 		return err
 	}
-	if err := cmp.Or(specs.CheckRoute(s, v), specs.CheckMACs(s, v)); err != nil {
+	if err := specs.CheckCards(s, v); err != nil {
 		return err
 	}
 	_, err := ed.finder.SurveyCards(ctx, s, v.Spec)
@@ -205,7 +205,7 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 			return client.VM{}, err
 		}
 	}
-	if err := c.SaveVM(ctx, s, v); err != nil {
+	if err := ed.saveWithAgents(ctx, c, s, v); err != nil {
 		return client.VM{}, err
 	}
 	if resized {
