@@ -164,7 +164,7 @@ func (m *mirror) changedSilently() {
 }
 
 func (m *mirror) noteRoute(r Route, deleted, replaces bool) {
-	t, certain := m.table, true
+	t, certain := m.table, false
 	switch namesakes := t.keys[r.key()]; {
 	case namesakes == 0 && deleted, !deleted && t.has(r):
 		return
@@ -176,8 +176,6 @@ func (m *mirror) noteRoute(r Route, deleted, replaces bool) {
 	case replaces && namesakes == 1:
 		certain = t.remove(func(old Route) bool { return old.key() == r.key() })
 		t.add(r)
-	default:
-		certain = false
 	}
 	m.unpublished, m.staleRoutes = true, m.staleRoutes || !certain
 }
