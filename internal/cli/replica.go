@@ -52,6 +52,7 @@ type replicaFlags struct {
 	epoch      uint64 // that a primary claims; 0: the next one
 	result     string
 	force      bool
+	skipEpochs bool
 	additional bool
 	keptMemory uint // a descriptor
 	rehearse   bool
@@ -121,6 +122,7 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	fs.StringVar(&f.events, "events", "", "file to append events to, one JSON object per line")
 	fs.StringVar(&f.control, "control", "", "path of the control socket")
 	fs.StringVar(&f.owner, "owner", "", "unique token, never used before, that identifies this process in its claims; default: a random token")
+	fs.BoolVar(&f.skipEpochs, "skip-epochs", false, "let a primary claim further epochs while a store, a device or a switch knows a later one; only if the copies that used those are off")
 	fs.Uint64Var(&f.epoch, "epoch", 0, "epoch that a primary must claim, or else exit; default: whichever epoch is next")
 	fs.StringVar(&f.keep, "snapshots", "", "directory for this VM's snapshots, which the backup takes if there is one; give it to both copies")
 	fs.BoolVar(&f.follows, "follow-timeout", false, "as a backup, use the timeout of the primary instead of refusing one that differs")
@@ -204,6 +206,7 @@ func runPrimary(ctx context.Context, f *replicaFlags) error {
 	if err != nil {
 		return err
 	}
+	c.SkipEpochs = f.skipEpochs
 	return exited(c.Primary(ctx, event.Epoch(f.epoch), f.force))
 }
 

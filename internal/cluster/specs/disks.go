@@ -17,6 +17,7 @@ import (
 	"tandem/internal/core/world/changes"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // location identifies a disk, however its address is spelled.
@@ -143,6 +144,11 @@ func ReplicatedDisks(s client.Spec) (list []string) {
 		}
 	}
 	return list
+}
+
+// MayFork reports whether a VM has a disk of which two servers can hold different versions.
+func MayFork(s client.Spec) bool {
+	return slices.ContainsFunc(s.Disks, func(d client.Disk) bool { v := volume.Of(d.Address()); return v != nil && v.Forks() })
 }
 
 // NeedReplicated restricts a VM with replicated disks to the hosts that support them.

@@ -62,6 +62,10 @@ func (r *backup) poll() {
 		return
 	}
 	r.fence = pendingFence{}
+	if errors.Is(err, world.ErrOutdated) {
+		r.ft.Fail(r.now, err.Error())
+		return
+	}
 	if err == nil {
 		r.replaceDevices(devices)
 	} else {

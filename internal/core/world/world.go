@@ -12,6 +12,8 @@
 package world
 
 import (
+	"errors"
+
 	"tandem/internal/core/ft"
 	"tandem/internal/machine/event"
 )
@@ -147,11 +149,16 @@ type Pending[T any] interface {
 	Poll() (v T, err error, ok bool)
 }
 
+// ErrOutdated says that the VM has gone on elsewhere since a copy's last entry, although that copy has won the next claim. That
+// happens when an operator lets a server continue alone.
+var ErrOutdated = errors.New("the VM has run elsewhere after this copy lost contact, so the copy's memory is outdated")
+
 // Site is where a replica's outputs go: disks and networks of the VM, opened for
 // an epoch.
 type Site interface {
 	// Open opens disks and networks for an epoch, which fences all older epochs:
 	// they are ended and drained before the outcome is there (design §5, rule 4).
+	// It is for a backup that takes over. After ErrOutdated, that backup must halt.
 	Open(epoch event.Epoch) Pending[Devices]
 	// Follow opens what a backup uses while another copy is live: shared disks to read
 	// (§4.2). Nobody is fenced by it. Slots that it has no use for stay nil.
@@ -170,7 +177,8 @@ type Site interface {
 	// Synchronized records that this host's copies have every write that was flushed in an epoch, and
 	// will get every further one until the next epoch is claimed. The VM may then boot from them.
 	Synchronized(epoch event.Epoch) Pending[bool]
-	// Claim asks the arbiter for an epoch (§2.3), with the names of the backups that remain.
+	// Claim asks the arbiter for an epoch (§2.3), with the names of the backups that remain. If a primary
+	// wins, its shared disks learn of the epoch before they take another request.
 	Claim(epoch event.Epoch, backups ...string) Pending[Verdict]
 	// Snapshot makes a place for a snapshot of the VM with a number.
 	Snapshot(number uint64) Snapshot

@@ -44,7 +44,6 @@ import (
 type Disk struct {
 	target target
 	user   wire.User // that the store is told of
-	epoch  event.Epoch
 	reader bool
 	frozen uint64 // that a reader reads, or 0
 	wake   func()
@@ -57,18 +56,20 @@ type Disk struct {
 	fenced atomic.Bool
 	kick   chan struct{} // the sender has something to send
 
-	mu      sync.Mutex
-	session *session // nil while the connection is lost
-	err     error    // why it was lost
-	queue   overlap.Queue
-	begun   []*op          // requests that may be in the server's hands, in order
-	unsent  []*op          // those of begun with a part to send
-	rest    net.Buffers    // of what the kernel did not take at once
-	sending bool           // the sender is
-	sent    map[uint64]*op // those of begun with a part at the server, by cookie
-	cookie  uint64         // the last one used, in any session
-	done    []event.DiskDone
-	closed  bool
+	mu        sync.Mutex
+	epoch     event.Epoch
+	unchecked event.Epoch // that Advance has left, until the store has confirmed that nobody else has opened a later one
+	session   *session    // nil while the connection is lost
+	err       error       // why it was lost
+	queue     overlap.Queue
+	begun     []*op          // requests that may be in the server's hands, in order
+	unsent    []*op          // those of begun with a part to send
+	rest      net.Buffers    // of what the kernel did not take at once
+	sending   bool           // the sender is
+	sent      map[uint64]*op // those of begun with a part at the server, by cookie
+	cookie    uint64         // the last one used, in any session
+	done      []event.DiskDone
+	closed    bool
 
 	// Writes acknowledged but not flushed are lost if the server's host is
 	// restarted, which its description tells; then no flush may claim otherwise.
@@ -328,12 +329,9 @@ func (d *Disk) lose(err error) {
 func (d *Disk) reconnect(ctx context.Context) *session {
 	const first, last = 10 * time.Millisecond, time.Second
 	for pause := first; ctx.Err() == nil; pause = min(2*pause, last) {
-		s, err := connect(ctx, d.target, d.user, d.name())
+		s, err := d.connectAgain(ctx)
 		if err == nil {
-			if err = d.resume(s); err == nil {
-				return s
-			}
-			s.raw.Close()
+			return s
 		}
 		d.mu.Lock()
 		d.err = fmt.Errorf("reconnecting to %s: %w", d.target.address, err)
@@ -352,9 +350,12 @@ func (d *Disk) reconnect(ctx context.Context) *session {
 }
 
 // resume makes s the connection of the disk, if it is still the same disk.
-func (d *Disk) resume(s *session) error {
+func (d *Disk) resume(s *session, epoch event.Epoch) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if epoch != d.epoch {
+		return errAdvanced
+	}
 	if s.size < d.size || s.flags != d.flags {
 		return fmt.Errorf("the export has changed: %d bytes with flags %#x, was %d with %#x; restore it or stop the VM", s.size, s.flags, d.size, d.flags)
 	}

@@ -97,6 +97,9 @@ type Copy struct {
 	Generation                       uuid.UUID // the VM generation ID; zero for the machine's own at a boot, and a new one at a resume
 	Resume                           string    // snapshot whose machine a primary goes on with, in place of a boot; empty for none
 
+	// SkipEpochs lets a primary claim further epochs at its start, for as long as a disk or a switch knows a later one.
+	SkipEpochs bool
+
 	// Ended, if set, is told the last entry of the log when the VM has ended in order.
 	Ended func(last event.Seq)
 	// Confine takes from the process what it will not need again.
@@ -115,12 +118,17 @@ func (d *Copy) Primary(ctx context.Context, epoch event.Epoch, force bool) (code
 	if epoch, err = c.claimNext(epoch, force); err != nil {
 		return 0, err
 	}
-	if epoch > 1 { // it boots again: see machine.Config
-		c.Machine.Console = machine.ConsoleStart(epoch)
-	}
 	devices, err := c.site.OpenNow(epoch)
+	for last := epoch + site.MaxSkipped; c.SkipEpochs && epoch < last && c.site.IsBehind(epoch, err); {
+		if epoch, err = c.claimNext(epoch+1, force); err == nil {
+			devices, err = c.site.OpenNow(epoch)
+		}
+	}
 	if err != nil {
 		return 0, err
+	}
+	if epoch > 1 { // it boots again: see machine.Config
+		c.Machine.Console = machine.ConsoleStart(epoch)
 	}
 	defer site.Close(devices)
 	if err := c.Confine(c.needs()); err != nil { // before the guest's disk or snapshot is parsed

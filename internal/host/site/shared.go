@@ -5,48 +5,50 @@ package site
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"tandem/internal/core/world"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/filedisk"
 )
 
-// devicePrefix begins the address of a block device that all hosts reach by one name, and
-// that has persistent reservations.
-const devicePrefix = "block:"
-
-// Device returns the path of such a device.
-func Device(disk string) (path string, ok bool) { return strings.CutPrefix(disk, devicePrefix) }
+// Device returns the path of a block device that all hosts reach by one name, and that has persistent reservations.
+func Device(disk string) (path string, ok bool) {
+	d, ok := volume.Of(disk).(volume.Device)
+	return d.Path, ok
+}
 
 // IsShared reports whether a disk's address is one that any host could reach.
 func IsShared(disk string) bool {
-	_, device := Device(disk)
-	return device || nbd.IsURL(disk)
+	v := volume.Of(disk)
+	return v != nil && !v.Forks()
 }
 
 // openShared opens a disk for an epoch, and returns when older ones are fenced.
 func (s *Site) openShared(disk string, slot Slot, epoch event.Epoch) (world.Disk, error) {
-	if world.IsReplicated(disk) {
-		return s.openReplicated(disk, slot.Size)
-	}
 	o := slot.options()
-	if nbd.IsURL(disk) {
-		user := s.user
-		user.Many = slot.Many
-		d, err := nbd.DialAs(context.Background(), disk, user, epoch, s.cfg.Wake)
+	switch v := volume.Of(disk).(type) {
+	case volume.Replicated:
+		return s.openReplicated(disk, slot.Size)
+	case volume.Store:
+		d, err := nbd.DialAs(context.Background(), v.URL, s.userFor(slot), epoch, s.cfg.Wake)
 		if err != nil {
 			return nil, err
 		}
+		s.shared.opened(disk, d.Advance)
 		return d, nil
-	}
-	if device, ok := Device(disk); ok {
+	case volume.Device:
 		o.Direct, o.Shared = true, true
 		if epoch > 0 {
 			o.Key = filedisk.NewKey(s.cfg.VM, epoch)
 		}
-		return openFile(device, o, s.cfg.Wake)
+		d, err := filedisk.Open(v.Path, o, s.cfg.Wake)
+		if err != nil {
+			return nil, err
+		}
+		s.shared.opened(disk, func(next event.Epoch) error { return d.Reserve(filedisk.NewKey(s.cfg.VM, next)) })
+		return d, nil
 	}
 	if epoch > 0 && slot.ReadOnly {
 		return s.openConstant(disk, slot)

@@ -77,6 +77,7 @@ type Site struct {
 
 	started [event.MaxSlots]*tap.Tap // by the last Open
 	routed  routedCard
+	shared  sharedDisks
 
 	mu  sync.Mutex
 	own [event.MaxSlots]*filedisk.Disk // replicated disks, open for the life of the process
@@ -166,7 +167,10 @@ func (s *Site) ClaimNow(epoch event.Epoch, backups ...string) (won bool, cur wor
 	if err := errors.Join(s.markClaim(epoch), s.claimReplicated(epoch)); err != nil {
 		return false, cur, err
 	}
-	return s.cfg.Arbiter.Claim(epoch, s.cfg.Owner, gen, backups...)
+	if won, cur, err = s.cfg.Arbiter.Claim(epoch, s.cfg.Owner, gen, backups...); won && err == nil {
+		err = s.shared.enter(epoch)
+	}
+	return won && err == nil, cur, err
 }
 
 // CheckDisks opens the VM's own disks and says if one is not the VM's newest, by the
@@ -248,7 +252,7 @@ func (s *Site) follow(i int) (world.Disk, error) {
 
 // Open implements world.Site.
 func (s *Site) Open(epoch event.Epoch) world.Pending[world.Devices] {
-	return begin(s.cfg.Wake, func() (world.Devices, error) { return s.OpenNow(epoch) })
+	return begin(s.cfg.Wake, func() (world.Devices, error) { return s.takeOver(epoch) })
 }
 
 // Follow implements world.Site.

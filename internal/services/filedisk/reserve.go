@@ -85,6 +85,17 @@ func reserve(f *os.File, k Key) error {
 	return nil
 }
 
+// Reserve moves the reservation of a shared block device to the key of a later epoch. Another host that has the same epoch then
+// can't take the device, because it replaces only older keys.
+func (d *Disk) Reserve(k Key) error {
+	d.mu.Lock()
+	defer d.mu.Unlock() // the file stays open meanwhile
+	if d.closed || d.ReadOnly() {
+		return nil
+	}
+	return reserve(d.file.f, k)
+}
+
 // register makes the key this host's, which may have that of an older epoch, or this one
 // from a try that failed.
 func (r reservation) register() (ok bool, err error) {

@@ -353,7 +353,7 @@ func (mb *Member) distrustIdleDisks(why forkCause) error {
 func (mb *Member) distrustedCopies(s *registry.Snapshot) (list []client.StaleCopy) {
 	for _, v := range s.VMs {
 		dir, c := mb.local.DiskDir(v.Name), client.StaleCopy{VM: v.Name, Host: mb.records.Self()}
-		if len(dir.DistrustedMark().Current) == 0 || len(specs.ReplicatedDisks(v.Spec)) == 0 {
+		if len(dir.DistrustedMark().Current) == 0 || !specs.MayFork(v.Spec) {
 			continue
 		}
 		files, _ := dir.List()
@@ -417,7 +417,7 @@ func (mb *Member) beginHistory(ctx context.Context, c *etcd.Client, plan forkPla
 		}
 		s.Claims = mb.claimsAtFork(plan, s.Claims)
 		for _, v := range s.VMs {
-			if len(specs.ReplicatedDisks(v.Spec)) > 0 {
+			if specs.MayFork(v.Spec) {
 				err = errors.Join(err, c.AddFork(ctx, s, v, registry.Fork{Claims: mb.SurvivingClaims(v.Name, s.Claims[v.Name])}))
 			}
 		}

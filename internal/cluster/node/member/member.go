@@ -114,7 +114,8 @@ func (mb *Member) prepareStart(ctx context.Context, set *local.Settings, first b
 	if d == nil {
 		d = new(mb.decideStopped(ctx))
 	}
-	if d.Step == split.Continue {
+	isAloneWithoutLog := !set.Witness && !mb.HasLog() && !mb.knowsOthers(set) && mb.loadDump() != nil // it would found an empty cluster
+	if d.Step == split.Continue || d.Step == split.Stay && isAloneWithoutLog {
 		return mb.newOrder(nil, byItself)
 	}
 	switch err := mb.carryOut(ctx, set, *d); {

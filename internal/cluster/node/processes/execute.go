@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -324,6 +325,9 @@ func (ex *Executor) startPrimary(ctx context.Context, c *etcd.Client, s *registr
 	}
 	p := &process{Token: NewToken(), Role: observe.RolePrimary, Epoch: st.Epoch}
 	more := append(ex.versionFlags(st.Version), "--epoch", fmt.Sprint(st.Epoch))
+	if slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return h.Dead != "" }) { // that server may have used epochs that the records lack
+		more = append(more, "--skip-epochs")
+	}
 	if v.GenerationID != "" {
 		more = append(more, "--generation-id", v.GenerationID)
 	}

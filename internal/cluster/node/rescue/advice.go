@@ -164,7 +164,7 @@ func (r *Rescuer) adviseStart(s *registry.Snapshot, v client.VM) *client.Advice 
 			lost, unconfirmed = append(lost, h.Name), unconfirmed || h.Dead == ""
 		}
 	}
-	o := r.forecastOf(s, v, lost, true)
+	o := r.forecastOf(s, v, lost, true, false)
 	host, _ := s.Node(o.Host)
 	switch seen := r.Member.SeenOnLAN(lost); {
 	case len(seen) > 0:

@@ -4,9 +4,13 @@ package rescue
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster"
@@ -14,20 +18,54 @@ import (
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/core/world"
 	"tandem/internal/host/control"
+	"tandem/internal/host/volume"
+	"tandem/internal/machine/event"
+	"tandem/internal/services/store/wire"
 )
 
 // forecast says what becomes of each VM that should run, if some machines are off. Without a quorum, s may be old.
-func (r *Rescuer) forecast(s *registry.Snapshot, off []string, quorum bool) []client.Forecast {
-	list := []client.Forecast{}
+func (r *Rescuer) forecast(ctx context.Context, s *registry.Snapshot, off []string, quorum bool) []client.Forecast {
+	list, outdated := []client.Forecast{}, r.outdatedCopies(ctx, s)
 	for _, v := range s.VMs {
-		o := r.forecastOf(s, v, off, quorum)
+		o := r.forecastOf(s, v, off, quorum, slices.Contains(outdated, v.Name))
 		unaffected := quorum && o.Fate == client.FateRuns
 		if o.Fate != "" && !unaffected {
 			list = append(list, o)
 		}
 	}
 	return list
+}
+
+// askTime is how long a store may take to say whether a copy is outdated. The copy asks again before it takes over.
+const askTime = 3 * time.Second
+
+// outdatedCopies lists the VMs whose shared disks were opened after the epoch of their waiting copy on this host.
+func (r *Rescuer) outdatedCopies(ctx context.Context, s *registry.Snapshot) (vms []string) {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, p := range r.Table.Replicas() {
+		v, _ := s.VM(p.VM)
+		for _, d := range v.Spec.Disks {
+			vol, user := volume.Of(d.Address()), wire.User{Realm: s.Identity.ID, VM: v.Name, Many: vmspec.SharesDisk(d)}
+			if vol == nil || serves(p) || p.Status.Epoch == 0 {
+				continue
+			}
+			asking.Go(func() {
+				if errors.Is(vol.CheckEpoch(ctx, user, event.Epoch(p.Status.Epoch)), world.ErrOutdated) {
+					mu.Lock()
+					defer mu.Unlock()
+					vms = append(vms, v.Name)
+				}
+			})
+		}
+	}
+	asking.Wait()
+	return vms
 }
 
 // shouldRun reports whether an operator expects a VM to serve.
@@ -45,8 +83,9 @@ func serves(p processes.Replica) bool {
 // hearsPrimary reports whether a backup still hears its primary.
 func hearsPrimary(p processes.Replica) bool { return p.Status.State == control.Replaying }
 
-// forecastOf says what becomes of one VM. The Fate is empty for a VM that should not run.
-func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, quorum bool) client.Forecast {
+// forecastOf says what becomes of one VM. The Fate is empty for a VM that should not run. outdated says that the VM's copy on this
+// host is older than a shared disk.
+func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, quorum, outdated bool) client.Forecast {
 	self, cl := r.Records.Self(), s.Claims[v.Name]
 	forecast := func(fate client.Fate, host, format string, args ...any) client.Forecast {
 		return client.Forecast{VM: v.Name, Fate: fate, Host: host, Text: fmt.Sprintf(format, args...)}
@@ -62,17 +101,22 @@ func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, qu
 		return forecast(client.FateRuns, host, "keeps running on %s", host)
 	case !shouldRun(s, v):
 		return client.Forecast{}
-	case here && p.Status.State != control.Receiving && !r.IsLeftBehind(v.Name), quorum && host != "":
+	case here && p.Status.State != control.Receiving && !r.IsLeftBehind(v.Name) && !outdated, quorum && host != "" && !outdated:
 		if here {
 			host = self
 		}
 		if quorum && !cl.Reserved || cl.Reserved && cl.Node == host {
 			return forecast(client.FateContinues, host, "continues on %s without a reboot, and loses nothing", host)
 		}
+		if !specs.MayFork(v.Spec) && len(v.Spec.Disks) > 0 {
+			return forecast(client.FateContinues, host, "continues on %s without a reboot, unless its disks turn out to have newer writes from %s; it then boots again", host, lost)
+		}
 		return forecast(client.FateContinues, host, "continues on %s without a reboot; if %s served clients after the two had lost each other, those writes are lost", host, lost)
 	case len(left) == 0:
 		return forecast(client.FateWaits, "", "stays off, because no server is left")
-	case len(specs.ReplicatedDisks(v.Spec)) == 0:
+	case !specs.MayFork(v.Spec) && here:
+		return forecast(client.FateRestarts, preferred(s, left), "boots again from its disks, because its copy on %s lacks what the VM did later on %s", self, lost)
+	case !specs.MayFork(v.Spec):
 		return forecast(client.FateRestarts, preferred(s, left), "boots again")
 	}
 	current := among(observe.CurrentHosts(s, v), left)

@@ -106,7 +106,7 @@ func (r *Rescuer) preview(ctx context.Context, q client.DeadRequest) (answer cli
 			}
 		}
 	}
-	answer = client.Rescue{Continued: client.Continued{Quorum: p.Quorum, Unconfirmed: p.Unconfirmed}, Risk: p.Risk, VMs: r.forecast(s, q.Off, p.Quorum)}
+	answer = client.Rescue{Continued: client.Continued{Quorum: p.Quorum, Unconfirmed: p.Unconfirmed}, Risk: p.Risk, VMs: r.forecast(ctx, s, q.Off, p.Quorum)}
 	if !slices.ContainsFunc(answer.VMs, func(o client.Forecast) bool { return o.Fate == client.FateStale }) || !q.FromStale {
 		return answer, nil
 	}
@@ -170,7 +170,7 @@ func (r *Rescuer) start(ctx context.Context, o client.Forecast, off []string) cl
 		if !exists {
 			return api.NotFound("VM", o.VM)
 		}
-		switch now := r.forecastOf(s, v, off, true); {
+		switch now := r.forecastOf(s, v, off, true, false); {
 		case now.Fate == client.FateContinues, now.Fate == client.FateStale && s.Claims[v.Name].Reserved, r.isUnreported(s, v):
 			return errUndecided
 		case now.Fate == client.FateStale:
