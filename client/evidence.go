@@ -22,6 +22,7 @@ const (
 	TestNeighbour  Test = "neighbour"  // it answers the host's ARP request
 	TestFullSize   Test = "full-size"  // and one that is padded to the guest's MTU
 	TestWitness    Test = "witness"    // probes that the witness sends to a routed guest, as the primary reports them
+	TestRouter     Test = "router"     // the router on a routed guest's LAN answers its primary
 	TestGuestMAC   Test = "guest-mac"  // and one that the primary sends from the guest's MAC address
 	TestBroadcasts Test = "broadcasts" // its broadcasts arrive
 )

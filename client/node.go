@@ -33,6 +33,8 @@ type Node struct {
 
 	Links []netip.AddrPort `json:"links,omitempty"` // HOST:PORT at which its daemon answers probes, on one network or two
 
+	PulseAddresses []netip.Addr `json:"pulse_addresses,omitempty"` // its addresses on the networks of routed cards and switches, at which it hears other servers
+
 	FlushSeconds float64 `json:"flush_seconds,omitempty"` // how long a flush of its etcd member has lately taken
 }
 
@@ -55,7 +57,8 @@ const (
 	Release08      Release = 8
 	Release09      Release = 9
 	Release10      Release = 10
-	CurrentRelease         = Release10
+	Release11      Release = 11
+	CurrentRelease         = Release11
 )
 
 func (r Release) String() string { return fmt.Sprintf("0.%d", int(r)) }

@@ -666,6 +666,7 @@
         "release": {"type":"integer","description":"7 for release 0.7, and so on; absent for 0.6 and earlier"}
         "machine_key": {"type":"string","description":"the public key that it keeps through all rotations; empty before release 0.10"}
         "links": {"items":{"type":"string"},"type":"array","description":"HOST:PORT at which its daemon answers probes, on one network or two"}
+        "pulse_addresses": {"items":{"type":"string"},"type":"array","description":"its addresses on the networks of routed cards and switches, at which it hears other servers"}
         "flush_seconds": {"type":"number","description":"how long a flush of its etcd member has lately taken"}
         "state": {"type":"string","enum":["up","down","dead","witness"]}
         "cpus": {"type":"integer"}
@@ -694,7 +695,7 @@
       description: "Observation is the current result of one test on one host."
       required: ["test","host","result"]
       properties:
-        "test": {"type":"string","enum":["frames","disk","arbiter","link","address","ping","port","check","unique","neighbour","full-size","witness","guest-mac","broadcasts"]}
+        "test": {"type":"string","enum":["frames","disk","arbiter","link","address","ping","port","check","unique","neighbour","full-size","witness","router","guest-mac","broadcasts"]}
         "check": {"type":"string","description":"the name of a check"}
         "host": {"type":"string"}
         "card": {"type":"integer","description":"the number of the VM's network card"}

@@ -131,6 +131,7 @@ const (
 	OnRoutedCard  Variant = "for a routed card"
 	WithAgent     Variant = "for an address with an agent"
 	WithoutLink   Variant = "while the card's link is down"
+	WithoutDaemon Variant = "while the daemon of the primary's host does not report"
 	CommandNotRun Variant = "for a command that can't be run"
 )
 

@@ -23,8 +23,9 @@ var (
 		Means:  "The guest is not reached over the LAN. It moves if the other host can serve it.",
 		Remedy: "Check the firewall, the bridge or uplink, and the switch port of {host}.",
 		Variants: Variants{
-			OnRoutedCard: "Check where the network sends {subject}, and with BGP the routing daemon on {primary}.",
-			WithAgent:    "A provider may take a minute. If it takes longer, check the agent's parameters on {primary}; tandem events {vm} shows its calls."},
+			OnRoutedCard:  "Check where the network sends {subject}, and with BGP the routing daemon on {primary}.",
+			WithoutDaemon: "Start the daemon on {host}. The guest may well be running, and keeps its connections.",
+			WithAgent:     "A provider may take a minute. If it takes longer, check the agent's parameters on {primary}; tandem events {vm} shows its calls."},
 		Guide: "operations.md#servers-that-are-half-dead", Commands: []string{seeTests, seeDoctor}})
 )
 
@@ -58,9 +59,10 @@ var (
 		Guide:  "monitoring.md#check-the-service", Commands: []string{seeTests, seeConsole, resetIfHung}})
 	PathUnproven = guestKinds.declare("path-unproven", Meaning{
 		Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtPath, Traits: Probed | InGuest | Outside | ClientPath, Message: notify.Unknown,
-		Means:  "The primary's host may be cut off from the guest's LAN.",
-		Remedy: "Check the switch ports of both servers. If clients are served, run tandem ft accept {vm}.",
-		Guide:  "monitoring.md#accept-a-vm-that-is-unproven", Commands: []string{seeTests, accept}})
+		Means:    "The primary's host may be cut off from the guest's LAN.",
+		Remedy:   "Check the switch ports of both servers. If clients are served, run tandem ft accept {vm}.",
+		Variants: Variants{OnRoutedCard: "Check that router, and its ARP entry for the guest. If clients are served, run tandem ft accept {vm}."},
+		Guide:    "monitoring.md#accept-a-vm-that-is-unproven", Commands: []string{seeTests, accept}})
 	TakeoverUnproven = guestKinds.declare("takeover-unproven", Meaning{
 		Severity: warning, Status: StatusUnproven, Affects: Failover, Doubt: client.DoubtTakeover, Message: notify.Unknown,
 		Means:  "The backup's host may be cut off from the guest's LAN.",

@@ -19,7 +19,7 @@ import (
 
 // guestRules find out whether the guest itself works, whatever lies between it and its clients.
 func (ev *vmEvidence) guestRules() []condition.Finding {
-	return slices.Concat(ev.withRoutedVariant(ev.addressRule()), ev.unusedRule(), ev.duplicateRule(), ev.checkRules())
+	return slices.Concat(ev.withRoutedVariant(ev.addressRule()), ev.unusedRule(), ev.routerRule(), ev.duplicateRule(), ev.checkRules())
 }
 
 // unanswered completes a finding that the guest does not answer. Just after a start, it reports instead that the guest is still booting.

@@ -4,6 +4,7 @@ package judge
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -103,15 +104,33 @@ func (ev routedRules) takeover(o *observer, in registry.Segment) client.Answer {
 	return attached
 }
 
-// withRoutedVariant replaces the advice about a DHCP server if the guest's only card is routed, because tandem is that server.
+// withRoutedVariant words the findings of a silent guest whose only card is routed. tandem is its DHCP server. And while the daemon of
+// its primary's host is away, nobody asks the guest directly, and no packet that has entered at another server reaches it.
 func (ev *vmEvidence) withRoutedVariant(list []condition.Finding) []condition.Finding {
 	cfg, routed := vmspec.Route(ev.vm.Spec)
 	if !routed || len(ev.cards) != 1 {
 		return list
 	}
 	for i, f := range list {
-		if f.Variant == "" && (f.Kind == condition.GuestSilent || f.Kind == condition.NoAddress) {
+		switch isSilent := f.Kind == condition.GuestSilent || f.Kind == condition.NoAddress; {
+		case !isSilent || f.Variant != "":
+		case ev.snapshot != nil && ev.primary.name != "" && !ev.alive[ev.primary.name]:
+			list[i] = condition.Finding{Kind: condition.CutOff, Variant: condition.WithoutDaemon, Subject: "daemon", Host: ev.primary.name, Component: f.Component,
+				Summary: "the guest is not reached, and its packets may need the daemon on " + ev.primary.name + ", which does not report"}
+		default:
 			list[i].Variant, list[i].Values = condition.OnRoutedCard, map[string]string{"addresses": joinAddresses(cfg.Addresses)}
+		}
+	}
+	return list
+}
+
+// routerRule finds a router that may still send a guest's packets to the server on which the guest has run before.
+func (ev *vmEvidence) routerRule() (list []condition.Finding) {
+	hasMoved := slices.ContainsFunc(slices.Collect(maps.Keys(ev.proof.Served)), func(host string) bool { return host != ev.primary.name })
+	for _, in := range ev.segments {
+		if f := ev.primary.find(client.TestRouter, in); f.Result == client.Failed && hasMoved {
+			list = append(list, condition.Finding{Kind: condition.PathUnproven, Variant: condition.OnRoutedCard, Subject: "router", Host: ev.primary.name,
+				Summary: fmt.Sprintf("the router %s has not answered %s, and may still send the guest's packets to another server", f.Detail, ev.primary.name)})
 		}
 	}
 	return list

@@ -38,6 +38,7 @@ type Port struct {
 	file     *os.File
 	conn     syscall.RawConn
 	overhear func(ARP)
+	pulsed   func(Pulse)
 	pace     *rate.Limiter // of the ARP requests that leave this machine
 
 	// Only Serve uses these two.
@@ -69,13 +70,13 @@ type ARP struct {
 	Uplink, Broadcast bool
 }
 
-// Open opens the socket of the machine with a name. It needs CAP_NET_RAW. Serve passes all ARP packets to overhear.
-func Open(host string, overhear func(ARP)) (*Port, error) {
+// Open opens the socket of the machine with a name. It needs CAP_NET_RAW. Serve passes all ARP packets to overhear, and all pulses to pulsed.
+func Open(host string, overhear func(ARP), pulsed func(Pulse)) (*Port, error) {
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open a packet socket: %w", err)
 	}
-	p := &Port{host: host, overhear: overhear, pace: rate.NewLimiter(requestsPerSecond, 1), file: os.NewFile(uintptr(fd), "packet socket"),
+	p := &Port{host: host, overhear: overhear, pulsed: pulsed, pace: rate.NewLimiter(requestsPerSecond, 1), file: os.NewFile(uintptr(fd), "packet socket"),
 		waiting: map[question][]chan struct{}{}, inboxes: map[string]*inbox{}}
 	if err = configure(fd); err == nil {
 		p.conn, err = p.file.SyscallConn()
@@ -87,8 +88,8 @@ func Open(host string, overhear func(ARP)) (*Port, error) {
 	return p, nil
 }
 
-// filter passes test frames, ARP, our pings and neighbour advertisements. Linux has taken a VLAN tag off by then.
-var filter = []bpf.Instruction{
+// filter passes test frames, ARP, our pings, neighbour advertisements and pulses. Linux has taken a VLAN tag off by then.
+var filter = append([]bpf.Instruction{
 	bpf.LoadAbsolute{Off: 12, Size: 2},
 	bpf.JumpIf{Val: unix.ETH_P_ARP, SkipTrue: 12},
 	bpf.JumpIf{Val: unix.ETH_P_IPV6, SkipFalse: 4},
@@ -104,8 +105,7 @@ var filter = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 38, Size: 2},
 	bpf.JumpIf{Val: vswitch.PingID, SkipFalse: 1},
 	bpf.RetConstant{Val: vswitch.MaxFrame},
-	bpf.RetConstant{Val: 0},
-}
+}, pulseFilter...)
 
 func configure(fd int) error {
 	raw, err := bpf.Assemble(filter)
@@ -168,6 +168,10 @@ func vlanOf(aux []byte) uint16 {
 func (p *Port) handle(frame []byte, index int, vlan uint16) {
 	d := p.device(index)
 	if !d.active {
+		return
+	}
+	if pulse, is := parsePulse(frame); is {
+		p.pulsed(pulse)
 		return
 	}
 	if e, isEcho := vswitch.ParseEcho(frame); isEcho {

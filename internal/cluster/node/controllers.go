@@ -10,6 +10,7 @@ import (
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/node/evidence"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/notifications"
 	"tandem/internal/cluster/node/presence"
@@ -76,6 +77,8 @@ func (n *Node) newControllers() *controllers {
 		{Name: "replicas", Wakes: on(&n.local.Kicks), Every: tick, Vital: true, Pass: cs.keepReplicas},
 		{Name: "entrance", Wakes: on(changed, &n.entrance.Changed), Every: second, Pass: n.entrance.Keep},
 		{Name: "tie-breaker", Wakes: on(changed, &n.local.Kicks, &n.ties.Due), Every: second, Pass: n.ties.Keep},
+		{Name: "pulses", Every: evidence.PulseEvery, Pass: observing(n.evidence.SendPulses)},
+		{Name: "pulse addresses", Wakes: on(changed, &n.entrance.Changed), Every: 10 * second, Pass: cs.viewing(n.evidence.ReportAddresses)},
 		{Name: "fence device", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.fences.Rehearse))},
 		{Name: "address agents", Wakes: on(changed, &cs.polled, &n.addresses.Due), Every: second, Pass: cs.keepAddresses},
 		{Name: "samples", Wakes: on(&cs.polled), Every: rarely, Pass: observing(func(context.Context) { n.sampler.Sample(time.Now()) })},

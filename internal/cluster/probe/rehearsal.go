@@ -25,8 +25,8 @@ const (
 	rehearsalSteady = 4 * time.Second
 	// formerTime is how long the failed rehearsal of a copy that has ended keeps further backups off its host.
 	formerTime = 10 * time.Minute
-	// heardTime is how recently a machine must have answered a test frame to count as running.
-	heardTime = 5 * time.Second
+	// HeardTime is how recently a machine must have given a sign of life to count as running.
+	HeardTime = 5 * time.Second
 )
 
 // copyState is what the daemon remembers of a copy's rehearsals.
@@ -170,12 +170,12 @@ func respondersOf(t control.TapTests) []string {
 // HeardBy lists the machines that have just answered a test frame of some copy.
 func HeardBy(copies []Copy, now time.Time) (names []string) {
 	for _, p := range copies {
-		if p.Status.Rehearsal == nil || now.Sub(p.Heard) > heardTime {
+		if p.Status.Rehearsal == nil || now.Sub(p.Heard) > HeardTime {
 			continue
 		}
 		for _, t := range p.Status.Rehearsal.Taps {
 			for _, name := range respondersOf(t) {
-				if seconds(t.Responders[name]) < heardTime && !slices.Contains(names, name) {
+				if seconds(t.Responders[name]) < HeardTime && !slices.Contains(names, name) {
 					names = append(names, name)
 				}
 			}

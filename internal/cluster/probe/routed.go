@@ -60,6 +60,7 @@ func (w *watch) askRouted(card int) {
 	if len(w.records.AgentsOf(w.vm)) == 0 { // a provider's network may answer for the address itself
 		w.findDuplicates(q)
 		w.testBroadcasts(q)
+		w.testRouter(q)
 	}
 	onPrimary = w.own.Find(client.TestAddress, q.Segment)
 	q.Stations = slices.DeleteFunc(slices.Clone(q.Stations), func(s registry.Station) bool { return !slices.Contains(onPrimary.Answering, s.IP) })
@@ -82,4 +83,12 @@ func (w *watch) testBroadcasts(q Question) {
 		}
 	}
 	w.own.Add(f)
+}
+
+// testRouter reports a router that has not answered the primary. It has no finding while all routers do.
+func (w *watch) testRouter(q Question) {
+	if at := slices.IndexFunc(w.here.Status.Arrivals, func(a control.Arrival) bool { return a.SilentRouter.IsValid() }); at >= 0 {
+		router := w.here.Status.Arrivals[at].SilentRouter.WithZone("")
+		w.own.Add(registry.Finding{Test: client.TestRouter, Card: q.Segment.Card, Result: client.Failed, Steady: true, Detail: router.String()})
+	}
 }

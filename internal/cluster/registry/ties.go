@@ -11,11 +11,11 @@ import (
 // BreaksTies reports whether primaries may reserve their next epoch (Claim.Reserved).
 func (s *Snapshot) BreaksTies() bool {
 	oldest, _ := s.OldestRelease()
-	return s.Options.TieBreaker && oldest >= client.Release09 && len(s.Servers()) == 2
+	return s.Options.TieBreaker && oldest >= client.Release09 && s.Shape().Servers() == 2
 }
 
 // IsPair reports whether the cluster is two servers with a tie-breaker, and no witness.
-func (s *Snapshot) IsPair() bool { return s.BreaksTies() && len(s.Nodes) == 2 }
+func (s *Snapshot) IsPair() bool { return s.BreaksTies() && s.Shape() != Witnessed }
 
 // Partner returns the other server, if the cluster has exactly two and host is one of them.
 func (s *Snapshot) Partner(host string) (_ client.Node, exists bool) {

@@ -15,7 +15,7 @@ type Sight struct {
 	Copies []Copy // on this host
 
 	Looked      Time // when the oldest report of a copy was made
-	Echo        Time // when the other server has last answered a copy on the LAN
+	Echo        Time // when the other server has last given a sign of life on the clients' network
 	Served      Time // when this host has last reached what its VMs depend on, such as the LAN
 	ServedEvery Time // the usual time between two such successes, if that is more than a second
 }
@@ -26,6 +26,7 @@ type Copy struct {
 	State       State
 	Epoch       uint64
 	PeerTimeout Time // the longest time that it waits before it gives up its peer
+	Yields      bool // by the last records that its host has seen, even before this daemon, another copy holds the tie-breaker
 	LeftBehind  bool // see NoteLeftBehind
 }
 

@@ -180,7 +180,7 @@ func (s *Server) watchBackups(now Time) {
 	s.waits = map[string]Time{}
 	for at, c := range s.sight.Copies {
 		v := s.records.vm(c.VM)
-		reservedByPeer := v != nil && v.Claim.Reserved && v.Claim.Owner != c.Token
+		reservedByPeer := v == nil && c.Yields || v != nil && v.Claim.Reserved && v.Claim.Owner != c.Token
 		if c.State != Waiting || c.LeftBehind || !reservedByPeer {
 			continue
 		}

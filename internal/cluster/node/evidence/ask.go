@@ -22,14 +22,20 @@ type realLAN struct {
 }
 
 // Open implements system.LAN.
-func (l *realLAN) Open(host string, overhear func(probe.ARP)) (func(context.Context), error) {
+func (l *realLAN) Open(host string, overhear func(probe.ARP), pulsed func(lan.Pulse)) (func(context.Context), error) {
 	port, err := lan.Open(host, func(a lan.ARP) {
 		overhear(probe.ARP{LAN: probe.LAN{Bridge: a.Bridge, VLAN: a.VLAN}, From: registry.Station{MAC: a.MAC.String(), IP: a.IP},
 			Device: a.Device, Uplink: a.Uplink, Broadcast: a.Broadcast})
-	})
+	}, pulsed)
 	l.port.Store(port)
 	return port.Serve, err
 }
+
+// AddressToward implements system.LAN.
+func (*realLAN) AddressToward(host string) netip.Addr { return lan.AddressToward(host) }
+
+// SendPulse implements system.LAN.
+func (*realLAN) SendPulse(to netip.Addr, p lan.Pulse) { lan.SendPulse(to, p) }
 
 // Call implements system.LAN.
 func (l *realLAN) Call(lans []probe.LAN, machines []string, since time.Time) []string {

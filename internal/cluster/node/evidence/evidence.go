@@ -67,7 +67,7 @@ func (ec *Collector) Reflect(ctx context.Context) {
 		case <-time.After(local.Tick):
 		}
 	}
-	serve, err := ec.lan.Open(ec.records.Self(), ec.overhear)
+	serve, err := ec.lan.Open(ec.records.Self(), ec.overhear, ec.pulsed)
 	if err != nil {
 		ec.local.Log.Info("this machine answers no test frames, and checks guests only at their --service-port: that needs CAP_NET_RAW", "err", err)
 		return
@@ -86,6 +86,7 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 	ec.mu.Lock()
 	all, questions := ec.prober.Step(ec.records.Self(), ec.records.Last(), copies, now)
 	served := ec.servedElsewhere(now)
+	ec.notePrimaries(replicas)
 	ec.mu.Unlock()
 	for _, q := range questions {
 		ec.local.Go(func() {

@@ -97,6 +97,7 @@ type checker struct {
 	space      map[string]registry.Space // by a store's address
 	recoveries []judge.Recovery          // since takeRecoveries
 	reached    map[string]time.Time      // by the kind of target: when any such target has last answered
+	alive      map[string]time.Time      // by server; see Monitor.NoteAlive
 }
 
 // result is a check, and the failures that have not changed it yet.

@@ -8,6 +8,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
 )
 
@@ -49,10 +50,31 @@ func (hm *Monitor) ServiceAnswers(vm string) *bool {
 	return new(f.Result == client.Passed && (hm.records.Trouble() != nil || i.GuestAnswers.Verdict != client.No))
 }
 
-// StillRunning returns the machines in a list that answer test frames on the LAN.
+// NoteAlive notes a sign of life from another server on the clients' network, other than a test frame.
+func (hm *Monitor) NoteAlive(server string, at time.Time) {
+	hm.mu.Lock()
+	defer hm.mu.Unlock()
+	if hm.alive == nil {
+		hm.alive = map[string]time.Time{}
+	}
+	if at.After(hm.alive[server]) {
+		hm.alive[server] = at
+	}
+}
+
+// AliveAt returns the time of the last such sign. It is zero if there was none.
+func (hm *Monitor) AliveAt(server string) time.Time {
+	hm.mu.Lock()
+	defer hm.mu.Unlock()
+	return hm.alive[server]
+}
+
+// StillRunning returns the machines in a list that have just given a sign of life on the clients' network.
 func (hm *Monitor) StillRunning(machines []string) []string {
 	heard := hm.evidence().Heard
-	return slices.DeleteFunc(slices.Clone(machines), func(name string) bool { return !slices.Contains(heard, name) })
+	return slices.DeleteFunc(slices.Clone(machines), func(name string) bool {
+		return !slices.Contains(heard, name) && time.Since(hm.AliveAt(name)) >= probe.HeardTime
+	})
 }
 
 // ServedElsewhere lists the VMs that answer from another host while this host has no quorum.

@@ -17,6 +17,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/fence"
+	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/ocf"
 	"tandem/internal/cluster/paths"
@@ -110,9 +111,13 @@ type Processes interface {
 
 // LAN sends the tests of package probe to guests and their neighbours.
 type LAN interface {
-	// Open returns the function that answers the test frames of other machines, and passes ARP packets to overhear.
-	Open(host string, overhear func(probe.ARP)) (serve func(context.Context), err error)
+	// Open returns the function that answers the test frames of other machines, and passes on ARP packets and pulses.
+	Open(host string, overhear func(probe.ARP), pulsed func(lan.Pulse)) (serve func(context.Context), err error)
 	Ask(context.Context, probe.Question) probe.Outcome
 	// Call sends a test frame into some LANs, and returns those of some machines that have replied to one since a time.
 	Call(lans []probe.LAN, machines []string, since time.Time) []string
+	// AddressToward is lan.AddressToward.
+	AddressToward(host string) netip.Addr
+	// SendPulse is lan.SendPulse.
+	SendPulse(to netip.Addr, p lan.Pulse)
 }

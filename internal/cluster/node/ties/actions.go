@@ -77,7 +77,7 @@ func (ct *Controller) carryOut(ctx context.Context, a tiebreak.Action, other str
 // may be restored from a backup without the disks. The reservation would then be released as unused, although the disks have
 // newer writes.
 func (ct *Controller) give(vm string, cl registry.Claim) error {
-	if v, _ := ct.Records.Last().VM(vm); v.Name == "" || len(specs.ReplicatedDisks(v.Spec)) > 0 {
+	if v, _ := ct.Records.Last().VM(vm); v.Name == "" || specs.MayFork(v.Spec) {
 		text, _ := json.Marshal(cl) // it has nothing that could fail
 		if err := ct.Local.OnDrive(func() error { return ct.Local.DiskDir(vm).NoteAlone(text) }); err != nil {
 			return err
@@ -145,7 +145,7 @@ func (ct *Controller) endBackup(ctx context.Context, c *etcd.Client, a tiebreak.
 // etcd.ErrChanged while the reservation must stay.
 func (ct *Controller) fork(ctx context.Context, c *etcd.Client, s *registry.Snapshot, vm string, cl registry.Claim) error {
 	v, _ := s.VM(vm)
-	if len(specs.ReplicatedDisks(v.Spec)) == 0 {
+	if !specs.MayFork(v.Spec) {
 		return nil
 	}
 	if slices.ContainsFunc(observe.CurrentHosts(s, v), func(h string) bool { return h != ct.Records.Self() && !isOff(s, h) }) {

@@ -99,10 +99,13 @@ func (ct *Controller) look() tiebreak.Sight {
 	reports, now := ct.poller.ask(ct.Local, watched), time.Now()
 	served, rhythm := ct.Health.Reached(now)
 	sight := tiebreak.Sight{First: ct.Records.Self() < other.Name, Looked: ct.timeOf(now), Served: ct.timeOf(served), ServedEvery: tiebreak.Time(rhythm)}
+	sight.Echo = ct.timeOf(ct.Health.AliveAt(other.Name))
 	for _, p := range copies {
 		r := reports[p.Token]
 		c := tiebreak.Copy{VM: p.VM, Token: p.Token, State: max(states[r.status.State], tiebreak.Busy), Epoch: r.status.Epoch, LeftBehind: ct.IsLeftBehind(p.VM)}
 		c.PeerTimeout = tiebreak.Time(hungTimes * p.Status.Timers.Timeout)
+		cl := ct.Records.Last().Claims[p.VM]
+		c.Yields = cl.Reserved && cl.Owner != p.Token
 		if r.at.IsZero() {
 			c.State = tiebreak.Unseen
 		}

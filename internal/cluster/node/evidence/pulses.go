@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evidence
+
+import (
+	"context"
+	"crypto/sha256"
+	"net/netip"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/lan"
+	"tandem/internal/cluster/node/processes"
+	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// This file gives servers a sign of life from each other on the networks that have no test frames (nic.SignOfLife). Each server
+// stores its addresses on those networks in its record, and the others send pulses there. That needs no quorum.
+
+// PulseEvery is the time between two pulses. Several in a row must be lost before the tie-breaker takes a server for silent.
+const PulseEvery = 500 * time.Millisecond
+
+// maxPulseAddresses bounds the addresses of one server.
+const maxPulseAddresses = 4
+
+func pulsesToward(spec client.Spec) (hosts []string) {
+	for _, c := range vmspec.Cards(spec) {
+		hosts = append(hosts, c.Network().SignOfLife().PulsesToward...)
+	}
+	return hosts
+}
+
+// ReportAddresses stores where this server wants to get pulses. It keeps the old addresses while their devices are down.
+func (ec *Collector) ReportAddresses(ctx context.Context, c *etcd.Client, s *registry.Snapshot, _ time.Time) error {
+	var hosts []string
+	for _, v := range s.VMs {
+		hosts = append(hosts, pulsesToward(v.Spec)...)
+	}
+	slices.Sort(hosts)
+	var own []netip.Addr
+	for _, host := range slices.Compact(hosts) {
+		if ip := ec.lan.AddressToward(host); ip.IsValid() && !slices.Contains(own, ip) && len(own) < maxPulseAddresses {
+			own = append(own, ip)
+		}
+	}
+	self, known := s.Node(ec.records.Self())
+	if isDown := len(own) == 0 && len(hosts) > 0; !known || isDown || slices.Equal(self.PulseAddresses, own) {
+		return nil
+	}
+	self.PulseAddresses = own
+	return c.SaveNode(ctx, s, self)
+}
+
+// SendPulses is a controller's pass. Two servers always send them, because fencing begins within seconds. More servers need them
+// only when an operator says that one is off.
+func (ec *Collector) SendPulses(context.Context) {
+	s := ec.records.Last()
+	self, known := s.Node(ec.records.Self())
+	_, isPair := s.Partner(self.Name)
+	for _, h := range s.Nodes {
+		_, up := s.Alive[h.Name]
+		if needed := isPair || !up || ec.health.Current() == nil; known && needed && h.Name != self.Name {
+			for _, to := range h.PulseAddresses[:min(len(h.PulseAddresses), maxPulseAddresses)] {
+				ec.lan.SendPulse(to, pulseOf(s, self))
+			}
+		}
+	}
+}
+
+// pulseOf returns the value of a server's pulses, which a stranger can't guess.
+func pulseOf(s *registry.Snapshot, h client.Node) lan.Pulse {
+	return sha256.Sum256([]byte("pulse " + s.Identity.ID + " " + h.Name + " " + h.MachineKey))
+}
+
+func (ec *Collector) pulsed(p lan.Pulse) {
+	s := ec.records.Last()
+	for _, h := range s.Nodes {
+		if h.Name != ec.records.Self() && pulseOf(s, h) == p {
+			ec.health.NoteAlive(h.Name, time.Now())
+		}
+	}
+}
+
+// notePrimaries takes a guest's answer to the host of its backup as a sign of life from its primary's server, in case pulses are
+// filtered. On these networks, no switch can answer instead of the guest. The caller holds ec.mu.
+func (ec *Collector) notePrimaries(replicas []processes.Replica) {
+	s := ec.records.Last()
+	for _, p := range replicas {
+		v, _ := s.VM(p.VM)
+		partner, isPair := s.Partner(ec.records.Self())
+		if cards := vmspec.Cards(v.Spec); !isPair || p.Status.Role != observe.RoleBackup || len(cards) != 1 || len(pulsesToward(v.Spec)) == 0 {
+			continue
+		}
+		for _, t := range ec.prober.Service(p.VM) {
+			if !t.Inside && t.Passed.Before(p.Heard) { // so the answer was not that of this copy, after it went live
+				ec.health.NoteAlive(partner.Name, t.Passed)
+			}
+		}
+	}
+}
