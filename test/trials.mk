@@ -288,6 +288,15 @@ truth-routed: ## SEEDS scenarios of that simulation with a routed card
 emergency: ## SEEDS random mishaps on simulated machines, and an operator who types only what the status prints
 	GOGC=800 TANDEM_ROUNDS=$(or $(SEEDS),40) $(GO) test -count=1 -timeout 0 ./test/emergency
 
+#> computing SAMPLES=4: simulated clusters, in which each kind of card, disk, cluster and mishap meets every other
+matrix: ## SAMPLES samples of the simulations, each with every pair of card, disk, shape, number of backups and mishap
+	GOGC=800 TANDEM_ROUNDS=$(or $(SAMPLES),4) $(GO) test -count=1 -timeout 0 -run '^TestMatrix$$' ./test/twoservers ./test/emergency ./test/truth ./test/sim/vopr
+
+matrix-real: TOOLS = fence-agents ipmitool openipmi iproute2
+#> waiting root: real daemons and guests, with each pair of card, disk, shape, number of backups and mishap
+matrix-real: tools build ## one such sample with real daemons and guests; CASES=power/card=routed picks all cases that match; as root
+	$(E2E)/cluster -run '^TestMatrix$$$(if $(CASES),/$(CASES))'
+
 #> waiting root: the LAN of real daemons, in a sample of the simulator's scenarios
 truth-real: tools build ## a sample of those scenarios on real daemons, or the one in SCENARIO; as root
 	TANDEM_SCENARIO='$(SCENARIO)' $(E2E)/failover -parallel 3 -run TestTruth

@@ -21,7 +21,7 @@ func TestInterruptedContinue(t *testing.T) {
 		"its disks are idle":      {"off b; 20s; off a; off w; on b; 20s", "30s; rescue b"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, true, func(w *world) {
+			simulate(t, plain(true), func(w *world) {
 				w.play(c.before)
 				w.interruptContinue("b", "a w")
 				w.play(c.after + "; reunite; set-aside 1 0")
@@ -33,7 +33,7 @@ func TestInterruptedContinue(t *testing.T) {
 // interruptContinue runs tandem cluster dead while a server can't save its settings, which is its first step as the only
 // voter. It then restarts the daemon.
 func (w *world) interruptContinue(server, off string) {
-	m := w.machine(server)
+	m := w.Machine(server)
 	path := m.StatePath(local.SettingsFile)
 	w.must(errors.Join(os.Rename(path, path+".away"), os.MkdirAll(path+"/obstacle", 0o700)))
 	w.mayExit.Store(true)

@@ -44,10 +44,10 @@ func (w *world) enter(host, command string) error {
 	words := strings.Fields(command)
 	isDead := strings.HasPrefix(command, "tandem cluster dead ")
 	if isDead {
-		w.misled = w.misled || slices.ContainsFunc(words[3:], func(name string) bool { return !w.machine(name).Off })
+		w.misled = w.misled || slices.ContainsFunc(words[3:], func(name string) bool { return !w.Machine(name).Off })
 	}
 	w.accepted = w.accepted || isDead || strings.Contains(command, "--from-stale")
-	return w.machine(host).Ask(func(ctx context.Context, api *client.Client) error {
+	return w.Machine(host).Ask(func(ctx context.Context, api *client.Client) error {
 		switch {
 		case isDead:
 			q := client.DeadRequest{Off: words[3:], AcceptRisk: true}
@@ -74,7 +74,7 @@ func (w *world) enter(host, command string) error {
 
 // recoverOn rebuilds the cluster on a server from the last cluster backup, as the guide says.
 func (w *world) recoverOn(host string, chooseCopy bool) error {
-	m, b := w.machine(host), w.backup
+	m, b := w.Machine(host), w.backup
 	w.accepted = true
 	return m.Ask(func(ctx context.Context, api *client.Client) error {
 		if w.isMember(ctx, api) {
@@ -110,7 +110,7 @@ func (w *world) reunite() {
 		w.play("connect " + m.Name + "; on " + m.Name)
 	}
 	w.Sleep(90 * time.Second)
-	for _, host := range []string{"a", "b"} { // the maintenance is over
+	for _, host := range w.servers() { // the maintenance is over
 		_ = w.enter("a", "tandem cluster restore "+host) // awaitPair notices a failure
 	}
 	if _, vm := w.status("a"); vm.Name != "" && vm.Power != w.wanted {
@@ -124,8 +124,12 @@ func (w *world) reunite() {
 	w.rescue("a")
 	w.awaitPair()
 	first, _ := w.status("a")
+	voters := len(w.Machines)
+	if voters == 2 && w.setup.Backups == 0 { // the second server gets a vote only for a VM with fault tolerance, or for the first one's maintenance
+		voters = first.Voters
+	}
 	for _, m := range w.Machines {
-		if i, _ := w.status(m.Name); i.Cluster != first.Cluster || i.Trouble != "" || i.Heard != len(w.Machines) {
+		if i, _ := w.status(m.Name); i.Cluster != first.Cluster || i.Trouble != "" || i.Heard != voters {
 			w.Failf("rule 4: %s hears %d voters of the cluster %s, and a is in %s: %s", m.Name, i.Heard, i.Cluster, first.Cluster, i.Trouble)
 		}
 	}

@@ -15,12 +15,12 @@ import (
 func TestPendingForkOutlivesFault(t *testing.T) {
 	for name, lasts := range map[string]bool{"control": false, "the fault lasts": true} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, true, func(w *world) {
+			simulate(t, plain(true), func(w *world) {
 				w.play("cut b; 20s; off a; off w; connect b; 10s")
 				w.interruptContinue("b", "a w")
 				if lasts {
 					w.Sleep(200 * time.Millisecond) // the daemon has read its settings, and its member has no leader yet
-					m := w.machine("b")
+					m := w.Machine("b")
 					path := m.StatePath(local.SettingsFile)
 					w.must(errors.Join(os.Rename(path, path+".away"), os.MkdirAll(path+"/obstacle", 0o700)))
 					w.mayExit.Store(true)
@@ -39,9 +39,9 @@ func TestPendingForkOutlivesFault(t *testing.T) {
 
 // A fault that ends the daemon during cluster dead is still told to the operator.
 func TestDeadTellsItsFailure(t *testing.T) {
-	simulate(t, false, func(w *world) {
+	simulate(t, plain(false), func(w *world) {
 		w.play("off a; 30s; busy b")
-		w.must(os.MkdirAll(w.machine("b").StatePath(local.EtcdDir, "fork.json", "obstacle"), 0o700)) // as if the drive were full
+		w.must(os.MkdirAll(w.Machine("b").StatePath(local.EtcdDir, "fork.json", "obstacle"), 0o700)) // as if the drive were full
 		w.mayExit.Store(true)
 		w.play("refused dead b a: fork.json")
 	})

@@ -19,7 +19,7 @@ func TestRandomMishaps(t *testing.T) {
 	seeds, broken := tier.Rounds(2), 0
 	for seed := range uint64(seeds) {
 		if !t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			simulate(t, seed%2 == 1, func(w *world) { (&storm{world: w, random: rand.New(rand.NewPCG(seed, 0))}).run() })
+			simulate(t, plain(seed%2 == 1), func(w *world) { (&storm{world: w, random: rand.New(rand.NewPCG(seed, 0))}).run() })
 		}) {
 			broken++
 		}
@@ -75,10 +75,14 @@ func (s *storm) mishap() string {
 		return "try move " + m.Name + " " + s.pick("a b")
 	case kind == "power" && s.isWhole():
 		return "try stop " + m.Name + "; 5s; try start " + m.Name
-	case kind == "recover" && s.machine(other(m.Name)).Off && s.hasWholeDisk(m.Name):
+	case kind == "recover" && s.areOthersOff(m) && s.hasWholeDisk(m.Name):
 		return "off " + m.Name + "; on " + m.Name + "; 3s; recover " + m.Name
 	}
 	return "0s"
+}
+
+func (s *storm) areOthersOff(m *machines.Machine) bool {
+	return !slices.ContainsFunc(s.servers(), func(name string) bool { return name != m.Name && !s.Machine(name).Off })
 }
 
 func (s *storm) isWhole() bool {
@@ -100,7 +104,7 @@ func (s *storm) damage(m *machines.Machine) string {
 func (s *storm) rescueIfPossible() {
 	s.play("15s")
 	for _, host := range strings.Fields(s.pick("a b") + " a b") {
-		if s.wanted && !s.machine(host).Off && s.hasWholeDisk(host) {
+		if s.wanted && !s.Machine(host).Off && s.hasWholeDisk(host) {
 			s.play("rescue " + host)
 			return
 		}

@@ -5,13 +5,19 @@ package emergency
 import (
 	"strings"
 	"testing"
+
+	"tandem/internal/host/nic"
 )
 
 func playAll(t *testing.T, scenarios map[string]string) {
 	for name, steps := range scenarios {
 		t.Run(name, func(t *testing.T) {
 			steps, witness := strings.CutPrefix(steps, "witness; ")
-			simulate(t, witness, func(w *world) { w.play(steps) })
+			setup := plain(witness)
+			if rest, bridged := strings.CutPrefix(steps, "bridge; "); bridged {
+				steps, setup.Card = rest, nic.KindBridge
+			}
+			simulate(t, setup, func(w *world) { w.play(steps) })
 		})
 	}
 }
@@ -77,8 +83,8 @@ func TestForks(t *testing.T) {
 		"a rival has a VM of its own":   "cut a; 20s; dead a b; create a own; 10s; dead b a; connect a; 20s; says a split-brain; says b split-brain; serving b; stop a own; reunite; events b Only they have own",
 		"a rival has a lower epoch":     "witness; off b; off w; 5s; dead a b w; 5s; off a; misled; on b; on w; 60s; dead b a; 5s; off w; off b; on b; rescue b; off b; on b; 30s; reunite",
 		"a backup was left behind":      "cut a; 20s; off b; 10s; dead a b; reunite; set-aside 0 0",
-		"a backup waits in vain":        "lan on; cut a; 20s; off a; lan off; 10s; confirm b a; 30s; serving -; reunite; set-aside 0 0",
-		"a backup has fallen behind":    "lan on; cut a; 20s; off a; lan off; rescue b; serving b; reunite; set-aside 1 0",
+		"a backup waits in vain":        "bridge; cut a; 20s; off a; 10s; confirm b a; 30s; serving -; reunite; set-aside 0 0",
+		"a backup has fallen behind":    "bridge; cut a; 20s; off a; rescue b; serving b; reunite; set-aside 1 0",
 		"the founder loses its log":     "off a; lose-log a; on a; 90s; says a <nil>; reunite; set-aside 0 0",
 		"the only voter loses its log":  "evacuate a b; 30s; off a; lose-log a; on a; 90s; serving a; reunite; set-aside 0 0",
 		"it is promoted too late":       "evacuate a b; 30s; restore a b; off b; lose-log b; 20s; on b; 60s; says a <nil>; reunite",
@@ -99,11 +105,11 @@ func TestForks(t *testing.T) {
 // The status offers no command that would end the only current copy, and the API makes the checks of the command.
 func TestAdvice(t *testing.T) {
 	playAll(t, map[string]string{
-		"the cable is cut":                 "lan on; cut a; 30s; never-says b cluster dead; says b Leave all machines on; refused dead b a: latest writes; serving a",
+		"the cable is cut":                 "bridge; cut a; 30s; never-says b cluster dead; says b Leave all machines on; refused dead b a: latest writes; serving a",
 		"an old word is void":              "witness; off b; 20s; dead a b; on b; paired; move a b; 10s; paired; off w; 30s; cut b; 20s; serving b; try dead a w; 30s; twice false",
 		"the primary is alone":             "off b; 30s; says a This host serves db",
 		"the stale disk is left":           "off b; 10s; off a; on b; 30s; confirm b a; 30s; says b start db --from-stale b; never-says b cluster dead; events b are off: a; rescue b; reunite",
-		"the cable stays cut after a boot": "lan on; off a; off b; cut a; on a; on b; 40s; never-says a cluster dead; refused dead a b: answers on the LAN; refused dead b a: answers on the LAN; reunite",
+		"the cable stays cut after a boot": "bridge; off a; off b; cut a; on a; on b; 40s; never-says a cluster dead; refused dead a b: answers on the LAN; refused dead b a: answers on the LAN; reunite",
 		"a host is changed":                "witness; off w; 20s; off a; on w; 30s; refused mark-dead b a: holds the tie-breaker; rescue b; reunite",
 		"stop and start work":              "off b; 20s; stop a; 2s; says a host-down; 8s; serving -; start a; 10s; serving a; reunite; set-aside 0 0",
 		"not on the backup":                "off a; 20s; refused stop b: does not answer; reunite",

@@ -16,6 +16,9 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/observe"
+	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
+	"tandem/test/matrix"
 )
 
 // play runs steps that are separated by semicolons. Each is a time to wait, a fault, a command or an expectation.
@@ -38,43 +41,51 @@ func (w *world) play(steps string) {
 func (w *world) strike(verb, name string) (known bool) {
 	switch verb {
 	case "off":
-		w.machine(name).PowerOff()
+		w.Machine(name).PowerOff()
 	case "on":
-		w.machine(name).PowerOn()
+		w.Machine(name).PowerOn()
 		w.rejoined = time.Now()
 	case "cut", "connect":
-		w.machine(name).Cut(verb == "cut")
+		w.Machine(name).Cut(verb == "cut")
 		w.rejoined = time.Now()
 	case "busy":
-		w.machine(name).Busy.Store(true)
-	case "lan":
-		w.lan = name == "on"
+		w.Machine(name).Busy.Store(true)
+	case "off-but": // all other machines
+		for _, m := range w.Machines {
+			if m.Name != name {
+				m.PowerOff()
+			}
+		}
 	case "misled":
 		w.misled = true
 	case "accept", "forget": // that the operator has accepted a loss
 		w.accepted = verb == "accept"
 	case "save":
-		w.restores[name] = w.machine(name).BackUpState()
+		w.restores[name] = w.Machine(name).BackUpState()
 	case "put-back":
 		w.restores[name]()
 	case "lose-log":
-		w.must(os.RemoveAll(w.machine(name).StatePath(local.EtcdDir)))
+		w.must(os.RemoveAll(w.Machine(name).StatePath(local.EtcdDir)))
 	case "clock-was-ahead": // when it wrote its disks
-		w.must(filepath.WalkDir(w.machine(name).StatePath(local.DisksDir), func(path string, _ fs.DirEntry, _ error) error {
+		w.must(filepath.WalkDir(w.Machine(name).StatePath(local.DisksDir), func(path string, _ fs.DirEntry, _ error) error {
 			return os.Chtimes(path, time.Time{}, time.Now().Add(2*time.Minute))
 		}))
 	case "lose-key":
-		w.must(os.Remove(w.machine(name).StatePath("machine.json")))
+		w.must(os.Remove(w.Machine(name).StatePath("machine.json")))
 	case "reinstall": // all but its disks
-		entries, err := os.ReadDir(w.machine(name).StatePath())
+		entries, err := os.ReadDir(w.Machine(name).StatePath())
 		w.must(err)
 		for _, e := range entries {
 			if e.Name() != local.DisksDir {
-				w.must(os.RemoveAll(w.machine(name).StatePath(e.Name())))
+				w.must(os.RemoveAll(w.Machine(name).StatePath(e.Name())))
 			}
 		}
 	case "rescue":
 		w.rescue(name)
+	case "try-rescue":
+		if w.wanted && w.hasWholeDisk(name) {
+			w.rescue(name)
+		}
 	case "reunite":
 		w.reunite()
 	case "paired":
@@ -90,11 +101,14 @@ func (w *world) command(verb, rest string) error {
 	switch verb {
 	case "dead":
 		return w.enter(host, "tandem cluster dead "+arg)
+	case "create":
+		q := w.NewVM(arg, "", matrix.Setup{Card: nic.KindNone, Disk: volume.KindReplicated})
+		return w.Machine(host).Ask(func(ctx context.Context, api *client.Client) error { return api.Create(ctx, q) })
 	case "recover":
 		return w.recoverOn(host, arg != "only")
 	}
 	wanted := w.wanted
-	err := w.machine(host).Ask(func(ctx context.Context, api *client.Client) (err error) {
+	err := w.Machine(host).Ask(func(ctx context.Context, api *client.Client) (err error) {
 		switch verb {
 		case "evacuate":
 			err = api.ChangeNode(ctx, arg, client.NodeChange{Evacuation: new(observe.ForceEvacuate)})
@@ -114,8 +128,6 @@ func (w *world) command(verb, rest string) error {
 			err = api.ForceRemoveNode(ctx, arg, true)
 		case "backup":
 			w.backup, err = api.Backup(ctx)
-		case "create":
-			err = w.create(ctx, api, arg, false)
 		case "start", "stop":
 			if err = api.ChangeVM(ctx, cmp.Or(arg, vmName), client.VMChange{Power: new(verb == "start")}); err == nil && arg == "" {
 				wanted = verb == "start"
@@ -145,20 +157,20 @@ func (w *world) expect(verb, rest string) (known bool) {
 	case "told", "never-told":
 		got, w.messages = fmt.Sprint(w.messages), nil
 	case "events":
-		w.must(w.machine(first).Ask(func(ctx context.Context, api *client.Client) error {
+		w.must(w.Machine(first).Ask(func(ctx context.Context, api *client.Client) error {
 			list, err := api.ClusterEvents(ctx)
 			got, rest = fmt.Sprint(list), text
 			return err
 		}))
 	case "in-maintenance":
-		w.must(w.machine(first).Ask(func(ctx context.Context, api *client.Client) error {
+		w.must(w.Machine(first).Ask(func(ctx context.Context, api *client.Client) error {
 			hosts, err := api.Nodes(ctx)
 			is := slices.ContainsFunc(hosts, func(h client.NodeInfo) bool { return h.Name == first && h.Evacuation != "" })
 			got, rest = fmt.Sprint(is), text
 			return err
 		}))
 	case "saved": // how many cluster backups a server has left
-		files, err := filepath.Glob(w.machine(first).StatePath("before-rejoin*.json"))
+		files, err := filepath.Glob(w.Machine(first).StatePath("before-rejoin*.json"))
 		w.must(err)
 		got, rest = fmt.Sprint(len(files)), text
 	case "refused": // a command, and after a colon some words of the answer

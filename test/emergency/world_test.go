@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package emergency tests that an operator gets the service back from any state, on real daemons in simulated machines.
-// Two servers, with or without a witness, go through power cuts, maintenance, rotations, restores and recoveries.
+// Clusters of all shapes go through power cuts, maintenance, rotations, restores and recoveries.
 //
 // The referee keeps its own record of what the operator wants and of every acknowledged write, and checks these rules:
 //
 //  1. The VM never serves twice, unless the operator has called a machine off that was only cut off.
 //  2. It serves without an acknowledged write only after the operator has accepted a loss.
-//  3. If a server that is up has a whole disk, two commands from the status get the VM served.
+//  3. If a server that is up has a whole disk, or the disk is a shared one, two commands from the status get the VM served.
 //  4. When all machines are back, there is one cluster and one pair, and each acknowledged write is on its disk or was set aside.
 package emergency
 
@@ -26,11 +26,13 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/notify"
-	"tandem/internal/cluster/probe"
-	"tandem/internal/cluster/vmspec"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
+	"tandem/internal/host/nic"
 	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 	"tandem/test/machines"
+	"tandem/test/matrix"
 )
 
 const vmName = "db"
@@ -38,8 +40,10 @@ const vmName = "db"
 // world implements machines.World.
 type world struct {
 	*machines.Cluster
-	t    *testing.T
-	over atomic.Bool
+	machines.PlainLAN
+	t     *testing.T
+	setup matrix.Setup
+	over  atomic.Bool
 
 	mayExit atomic.Bool // a daemon is expected to end by itself
 
@@ -53,7 +57,6 @@ type world struct {
 	accepted bool      // the operator has accepted a loss since the machines were last one cluster
 	misled   bool      // the operator has called a machine off that may be running
 	rejoined time.Time // when machines that were apart last got their network or power back
-	lan      bool      // the servers hear each other on a LAN that no cut affects
 
 	backup   client.Backup
 	restores map[string]func() // by machine
@@ -64,6 +67,7 @@ type world struct {
 const meetTime = 5 * time.Second
 
 func (w *world) Tick() {
+	w.SendTestFrames(w.Cluster)
 	if time.Now().Truncate(machines.Tick).UnixMilli()%1000 == 0 {
 		w.Etcd.CheckCertificates()
 	}
@@ -93,20 +97,8 @@ func (w *world) follows(last, earlier uint64) bool {
 	return last == earlier
 }
 
-func (w *world) Boot(*machines.Replica)                              {}
-func (w *world) Ordered(*machines.Replica, control.Command)          {}
-func (w *world) Ask(*machines.Machine, probe.Question) probe.Outcome { return probe.Outcome{} }
-func (w *world) HearsLAN(*machines.Machine) bool                     { return true }
-
-func (w *world) Describe(r *machines.Replica, s *control.Status) {
-	if partner := w.machine(other(r.Machine.Name)); w.lan && partner.Runs() {
-		s.Rehearsal.Taps = []control.TapTests{{Responders: map[string]float64{partner.Name: 0}}}
-	}
-}
-
-func (w *world) Responds(_ *machines.Machine, name string) bool {
-	return w.lan && w.machine(name).Runs()
-}
+func (w *world) Boot(*machines.Replica)                     {}
+func (w *world) Ordered(*machines.Replica, control.Command) {}
 
 func (w *world) Deliver(m *machines.Machine, message notify.Message) error {
 	w.messages = append(w.messages, m.Name+": "+message.Title)
@@ -134,42 +126,43 @@ func (w *world) must(err error) {
 	}
 }
 
-func other(server string) string { return map[string]string{"a": "b", "b": "a"}[server] }
+func (w *world) servers() (names []string) {
+	for _, m := range w.Machines {
+		if !m.Witness {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
 
-func (w *world) machine(name string) *machines.Machine {
-	return w.Machines[slices.IndexFunc(w.Machines, func(m *machines.Machine) bool { return m.Name == name })]
+// plain returns the setup of the scenarios that are about no particular card or disk.
+func plain(witness bool) matrix.Setup {
+	s := matrix.Setup{Card: nic.KindNone, Disk: volume.KindReplicated, Shape: registry.Pair, Backups: 1}
+	if witness {
+		s.Shape = registry.Witnessed
+	}
+	return s
 }
 
 // simulate makes a cluster whose VM has its primary on a, and calls test.
-func simulate(t *testing.T, witness bool, test func(*world)) {
-	w := &world{t: t, before: []uint64{0}, wanted: true, restores: map[string]func(){}}
+func simulate(t *testing.T, s matrix.Setup, test func(*world)) {
+	w := &world{t: t, setup: s, before: []uint64{0}, wanted: true, restores: map[string]func(){}}
 	machines.Run(t, w, func(c *machines.Cluster) {
 		w.Cluster = c
 		defer w.over.Store(true)
-		w.must(errors.Join(c.Add("a", false), c.Add("b", false)))
-		if witness {
-			w.must(c.Add("w", true))
-		}
-		w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) error {
-			return errors.Join(w.create(ctx, api, vmName, true), api.SetNotificationTarget(ctx, client.NotifyTarget{Name: "operator", Webhook: "https://example.org/"}))
+		w.must(c.Build(s.Shape))
+		q := w.NewVM(vmName, "a", s)
+		w.must(w.Machine("a").Ask(func(ctx context.Context, api *client.Client) error {
+			return errors.Join(api.Create(ctx, q), api.SetNotificationTarget(ctx, client.NotifyTarget{Name: "operator", Webhook: "https://example.org/"}))
 		}))
 		w.awaitPair()
 		test(w)
 	})
 }
 
-func (w *world) create(ctx context.Context, api *client.Client, name string, ft bool) error {
-	image, err := w.Image()
-	spec := client.Spec{Image: image, CPUs: 1, Memory: 1 << 28, Network: "none", Disks: []client.Disk{vmspec.Replicated}}
-	if ft {
-		spec.Host = "a"
-	}
-	return errors.Join(err, api.Create(ctx, client.CreateRequest{Name: name, FT: ft, Start: true, Spec: spec}))
-}
-
 // status is empty if the machine gives no answer.
 func (w *world) status(host string) (i client.Info, vm client.VMInfo) {
-	if m := w.machine(host); m.Runs() {
+	if m := w.Machine(host); m.Runs() {
 		_ = m.Ask(func(ctx context.Context, api *client.Client) (err error) {
 			if i, err = api.Info(ctx); err == nil && i.Trouble == "" {
 				vm, err = api.VM(ctx, vmName)
@@ -183,7 +176,7 @@ func (w *world) status(host string) (i client.Info, vm client.VMInfo) {
 func (w *world) awaitPair() {
 	for end := time.Now().Add(7 * time.Minute); !w.over.Load(); w.Sleep(2 * time.Second) {
 		i, vm := w.status("a")
-		if vm.IsPaired() && w.host != "" {
+		if vm.BackupsReady == w.setup.Backups && (vm.IsPaired() || !vm.FT) && vm.Name != "" && w.host != "" {
 			break
 		}
 		if time.Now().After(end) {
@@ -194,11 +187,16 @@ func (w *world) awaitPair() {
 }
 
 func (w *world) disks(host string) site.DiskDir {
-	return site.DiskDir(w.machine(host).StatePath(local.DisksDir, vmName))
+	return site.DiskDir(w.Machine(host).StatePath(local.DisksDir, vmName))
 }
 
 // copies returns the last write of a server's copy of the disk, and those of the copies that it has set aside.
 func (w *world) copies(host string) (live, aside []uint64) {
+	if w.setup.Disk == volume.KindStore {
+		content, err := os.ReadFile(w.ExportFile(vmName))
+		w.must(err)
+		return []uint64{binary.BigEndian.Uint64(content)}, nil
+	}
 	dir := w.disks(host)
 	files, _ := dir.List() // it may have none
 	for address := range files {
@@ -230,7 +228,7 @@ func (w *world) checkWrites() (setAside, needless int) {
 		}
 	}
 	live, _ := w.copies(w.host)
-	for _, host := range []string{"a", "b"} {
+	for _, host := range w.servers() {
 		_, aside := w.copies(host)
 		for _, last := range aside {
 			if keep(last); w.follows(live[0], last) {

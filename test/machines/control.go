@@ -3,9 +3,11 @@
 package machines
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"tandem/internal/core/ft"
@@ -45,15 +47,16 @@ func (r *Replica) serveControl() {
 func (r *Replica) status() control.Status {
 	s := control.Status{Role: "backup", State: r.State, Epoch: r.epoch, PowerOns: r.Guest.PowerOns, Memory: uint64(r.Spec.Memory)}
 	s.Timers = r.timers
-	if r.Peer != nil && min(time.Since(r.Machine.Stalled), time.Since(r.Peer.Machine.Stalled)) < 10*time.Second {
+	wasBusy := func(r *Replica) bool { return time.Since(r.Machine.Stalled) < 10*time.Second }
+	if peers := r.peers(); len(peers) > 0 && slices.ContainsFunc(append(peers, r), wasBusy) {
 		s.Timers.Lateness = Tick
 	}
 	s.Rehearsal = &control.Rehearsal{Disk: &control.Attempt{Passed: true}, Arbiter: &control.Attempt{Passed: true, Age: time.Since(r.proven).Seconds()}}
 	if r.Primary {
 		s.Role = "primary"
 	}
-	if r.Primary && r.Peer != nil {
-		s.Backups = []control.Follower{{Owner: r.Peer.Token, State: r.State}}
+	for _, f := range r.followers {
+		s.Backups = append(s.Backups, control.Follower{Owner: f.Token, State: f.state})
 	}
 	r.Machine.cluster.world.Describe(r, &s)
 	return s
@@ -64,7 +67,11 @@ func (r *Replica) order(command control.Command, q url.Values) func() {
 	if !r.Serves() {
 		return nil
 	}
-	switch protected := r.State == control.Protected; {
+	var chosen *follower
+	if at := slices.IndexFunc(r.followers, func(f *follower) bool { return cmp.Or(q.Get("to"), q.Get("backup"), f.Token) == f.Token }); at >= 0 {
+		chosen = r.followers[at]
+	}
+	switch protected := chosen != nil && chosen.state == control.Protected; {
 	case command == control.CmdPowerOff, command == control.CmdShutdown:
 		return r.PowerOff
 	case command == "timers":
@@ -76,13 +83,13 @@ func (r *Replica) order(command control.Command, q url.Values) func() {
 		return r.Reboot
 	case command == control.CmdLinkUp, command == control.CmdLinkDown:
 		return func() { r.Guest.LinkDown = command == control.CmdLinkDown; r.Share() }
-	case command == control.CmdDetach && r.isConnected():
+	case command == control.CmdDetach && chosen != nil && r.reaches(chosen):
 		return func() {
-			r.Peer.end(control.Result{End: control.EndHalted, Cause: string(ft.LetGo)})
-			r.continueAlone(ft.LetGo)
+			chosen.end(control.Result{End: control.EndHalted, Cause: string(ft.LetGo)})
+			r.drop(chosen, ft.LetGo)
 		}
 	case command == control.CmdSwitch && protected:
-		return func() { r.handing = true }
+		return func() { r.handing = chosen }
 	case command == control.CmdYield && protected, command == control.CmdTestFailover && protected:
 		return r.Kill
 	}

@@ -14,6 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/node"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/notify"
@@ -35,6 +36,8 @@ type daemon struct {
 	stop, kill context.CancelFunc
 	ended      chan struct{}
 	overhear   func(probe.ARP)
+	pulsed     func(lan.Pulse)
+	responded  map[string]time.Time // by machine: when it has last answered a Call
 	written    func()
 	stopsEarly bool
 }
@@ -58,7 +61,7 @@ func (m *Machine) startDaemon(stopsEarly bool) {
 	}
 	life, kill := context.WithCancel(m.cluster.ctx)
 	run, stop := context.WithCancel(life)
-	d := &daemon{endpoint: endpoint{m, life}, Cluster: m.cluster, stop: stop, kill: kill, ended: make(chan struct{}), stopsEarly: stopsEarly}
+	d := &daemon{endpoint: endpoint{m, life}, Cluster: m.cluster, stop: stop, kill: kill, ended: make(chan struct{}), responded: map[string]time.Time{}, stopsEarly: stopsEarly}
 	m.daemon = d
 	go func() {
 		defer close(d.ended)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/probe"
@@ -20,23 +21,42 @@ import (
 func (d *daemon) CheckBridge(tap.Config) error            { return nil }
 func (d *daemon) RestoreTap(tap.Config) ([]string, error) { return nil, nil }
 
-func (d *daemon) Open(_ string, overhear func(probe.ARP)) (func(context.Context), error) {
-	d.locked(func() { d.overhear = overhear })
+func (d *daemon) Open(_ string, overhear func(probe.ARP), pulsed func(lan.Pulse)) (func(context.Context), error) {
+	d.locked(func() { d.overhear, d.pulsed = overhear, pulsed })
 	return func(context.Context) {}, nil
 }
 
-// Responder is a World in which daemons can send test frames of their own.
-type Responder interface {
-	Responds(to *Machine, machine string) bool
+func (d *daemon) Call(lans []probe.LAN, machines []string, since time.Time) (responded []string) {
+	d.locked(func() {
+		for _, m := range d.Machines {
+			if len(lans) > 0 && m.Runs() && d.world.Carries(d.machine, m) && d.world.Carries(m, d.machine) {
+				d.responded[m.Name] = time.Now()
+			}
+		}
+		responded = slices.DeleteFunc(slices.Clone(machines), func(name string) bool { return !d.responded[name].After(since) })
+	})
+	return responded
 }
 
-func (d *daemon) Call(_ []probe.LAN, machines []string, _ time.Time) (responded []string) {
-	if w, is := d.world.(Responder); is {
-		d.locked(func() {
-			responded = slices.DeleteFunc(slices.Clone(machines), func(name string) bool { return !w.Responds(d.machine, name) })
-		})
+// clientAddress is a machine's address on the clients' network.
+func (m *Machine) clientAddress() netip.Addr {
+	return netip.AddrFrom4([4]byte{203, 0, 113, netip.MustParseAddr(m.Address).As4()[3]})
+}
+
+func (d *daemon) AddressToward(string) netip.Addr { return d.machine.clientAddress() }
+
+func (d *daemon) SendPulse(to netip.Addr, p lan.Pulse) {
+	var pulsed func(lan.Pulse)
+	d.locked(func() {
+		for _, m := range d.Machines {
+			if m.clientAddress() == to && m.Runs() && !m.DropsPulses && d.life.Err() == nil && d.world.Carries(d.machine, m) {
+				pulsed = m.daemon.pulsed
+			}
+		}
+	})
+	if pulsed != nil {
+		pulsed(p)
 	}
-	return responded
 }
 
 // Overhear lets a machine's daemon see an ARP packet.

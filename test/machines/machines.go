@@ -3,7 +3,7 @@
 // Package machines runs real daemons on simulated machines, inside a bubble of package synctest.
 //
 // The stand-ins are the network (network.go), the replicas (replica.go), the drives, which are directories in memory, and
-// etcd (package etcdtest). A World supplies the guests and their LAN. One lock guards it and all machines, and the test
+// etcd (package etcdtest). Stores and switches are real (shared.go). A World supplies the guests and their LAN. One lock guards it and all machines, and the test
 // holds that lock unless it is in Cluster.Meanwhile.
 //
 // Go's scheduler orders what happens at the same instant, so two runs of one scenario can differ in small ways.
@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"sync"
@@ -36,6 +37,8 @@ import (
 // Tick is the time between two steps of the replicas and the World.
 const Tick = 100 * time.Millisecond
 
+const diskSize = 1 << 20
+
 // World is what surrounds the machines. Its methods are called with the lock held.
 type World interface {
 	Tick()
@@ -48,6 +51,8 @@ type World interface {
 	Ask(*Machine, probe.Question) probe.Outcome
 	// HearsLAN reports whether anything answers through a machine's bridge.
 	HearsLAN(*Machine) bool
+	// Carries reports whether the clients' network takes a packet from one machine to another.
+	Carries(from, to *Machine) bool
 	// Deliver gets each message that a machine tries to send.
 	Deliver(*Machine, notify.Message) error
 	Logf(format string, args ...any)
@@ -62,10 +67,12 @@ type Cluster struct {
 	world     World
 	ctx       context.Context
 	dir       string
+	outside   *outside
 	listeners sync.Map // of *listener, by address
 
-	mu      sync.Mutex
-	lastPID int
+	mu          sync.Mutex
+	lastPID     int
+	lastAddress netip.Addr // of a routed card
 }
 
 // Machine is a server or a witness.
@@ -75,6 +82,8 @@ type Machine struct {
 	Off           bool
 	DeadBMC       bool        // its fence device does not answer
 	Device        Device      // how that behaves otherwise
+	OffLAN        bool        // its port on the clients' network passes nothing, although it has a carrier (PlainLAN)
+	DropsPulses   bool        // a firewall in front of it does
 	Fenced        int         // how often that has switched it off
 	Replicas      []*Replica  // that run
 	Stalled       time.Time   // until when they stand still
@@ -93,9 +102,11 @@ func Run(t *testing.T, w World, test func(*Cluster)) {
 		dir = t.TempDir()
 	}
 	defer os.RemoveAll(dir)
+	outside, stop := startOutside()
+	defer stop()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2027, 1, 16, 0, 0, 0, 0, time.UTC)))
-		c := &Cluster{world: w, ctx: t.Context(), dir: dir, lastPID: 1 << 23} // Linux gives no process such an ID
+		c := &Cluster{world: w, ctx: t.Context(), dir: dir, outside: outside, lastPID: 1 << 23} // Linux gives no process such an ID
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		defer c.end()
@@ -159,11 +170,10 @@ func (c *Cluster) Add(name string, witness bool) error {
 
 // Image makes an image that simulated replicas boot, and returns its path.
 func (c *Cluster) Image() (string, error) {
-	const size = 1 << 20
 	dir := filepath.Join(c.dir, "image")
-	manifest := fmt.Appendf(nil, `{"format": 1, "architecture": "riscv64", "disk_size": %d, "sha256": {"kernel": "%x"}}`, size, sha256.Sum256(nil))
+	manifest := fmt.Appendf(nil, `{"format": 1, "architecture": "riscv64", "disk_size": %d, "sha256": {"kernel": "%x"}}`, diskSize, sha256.Sum256(nil))
 	err := os.MkdirAll(dir, 0o700)
-	for name, content := range map[string][]byte{"kernel": nil, "image.json": manifest, "disk.raw": make([]byte, size)} {
+	for name, content := range map[string][]byte{"kernel": nil, "image.json": manifest, "disk.raw": make([]byte, diskSize)} {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
 	return dir, err

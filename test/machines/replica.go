@@ -21,17 +21,17 @@ import (
 	"tandem/internal/host/control"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // Replica stands in for the process of a copy. Its daemon sees the same flags, socket and files as of a real one, and it
-// claims through the real arbiter. It has at most one backup, and its first disk is a replicated one.
+// claims through the real arbiter. It uses its first disk, and opens a store and a switch for real (shared.go).
 type Replica struct {
 	Machine   *Machine
 	VM, Token string
 	Spec      client.Spec
 	Primary   bool
 	State     string // as in control.Status; empty before a primary's first claim
-	Peer      *Replica
 	Guest     Guest
 
 	pid     int
@@ -41,10 +41,16 @@ type Replica struct {
 	arbiter *etcd.Arbiter
 	epoch   uint64
 	timers  control.Timers
+	started time.Time
 	since   time.Time // in its State
 	heard   time.Time // its peer
 	proven  time.Time // when it last rehearsed a claim
-	handing bool      // it has told its backup to take over
+
+	followers []*follower // of a primary
+	handing   *follower   // that it has told to take over
+	leader    *Replica    // of a backup
+	others    []*Replica  // the other backups that it knows
+	shared    sharedDevices
 }
 
 // Guest is the state that the copies share.
@@ -52,10 +58,12 @@ type Guest struct {
 	Writes   uint64 // that its disk has
 	PowerOns uint64
 	LinkDown bool
+
+	stored uint64 // what the guest believes to be on its disk
 }
 
 func (m *Machine) startReplica(pid int, args []string, ended func()) error {
-	r := &Replica{Machine: m, pid: pid, args: args, Primary: args[2] == "primary", since: time.Now(), proven: time.Now()}
+	r := &Replica{Machine: m, pid: pid, args: args, Primary: args[2] == "primary", started: time.Now(), since: time.Now(), proven: time.Now()}
 	r.VM, r.Token = r.flag("name"), r.flag("owner")
 	spec, err := os.ReadFile(r.flag("spec"))
 	if err := errors.Join(err, json.Unmarshal(spec, &r.Spec)); err != nil {
@@ -65,6 +73,7 @@ func (m *Machine) startReplica(pid int, args []string, ended func()) error {
 	r.life, r.die = life, func() { die(); ended() }
 	r.timers = control.Timers{Timeout: vmspec.TimersOf(r.Spec).Timeout, MaxLag: vmspec.TimersOf(r.Spec).MaxLag}
 	r.arbiter, m.Replicas = r.openArbiter(), append(m.Replicas, r)
+	r.makeSite()
 	r.serveControl()
 	go r.rehearse(r.openArbiter())
 	if r.Primary {
@@ -80,7 +89,15 @@ func (r *Replica) check(err error)         { r.Machine.cluster.check(err) }
 func (r *Replica) runs() bool              { return r.life.Err() == nil }
 func (r *Replica) stalls() bool            { return time.Now().Before(r.Machine.Stalled) }
 func (r *Replica) disks() site.DiskDir     { return site.DiskDir(r.flag("disk-dir")) }
-func (r *Replica) disk() string            { return r.disks().Resolve(r.Spec.Disks[0].Address()) }
+func (r *Replica) hasOwnDisk() bool        { return volume.Of(r.Spec.Disks[0].Address()).Forks() }
+
+// disk returns the file that a copy writes to.
+func (r *Replica) disk() string {
+	if r.hasOwnDisk() {
+		return r.disks().Resolve(r.Spec.Disks[0].Address())
+	}
+	return r.Machine.cluster.ExportFile(r.VM)
+}
 
 func (r *Replica) openArbiter() *etcd.Arbiter {
 	a, err := etcd.OpenArbiter(strings.TrimPrefix(r.flag("arbiter"), "etcd:"), r.VM)
@@ -107,10 +124,20 @@ func (r *Replica) boot() {
 		return
 	}
 	r.epoch, r.Guest = first-1, Guest{Writes: binary.BigEndian.Uint64(content), LinkDown: slices.ContainsFunc(vmspec.Cards(r.Spec), func(c nic.Card) bool { return c.Down })}
-	r.claim(func() {
-		r.change(control.Solo, control.Record{})
-		r.Machine.cluster.world.Boot(r)
-	})
+	r.Guest.stored = r.Guest.Writes
+	var opened func()
+	opened = func() {
+		switch isBehind, err := r.openAtBoot(); {
+		case isBehind && slices.Contains(r.args, "--skip-epochs") && r.epoch < first+site.MaxSkipped:
+			r.claim(nil, opened)
+		case err != nil:
+			r.end(control.Result{End: control.EndFailed, Why: err.Error()})
+		default:
+			r.change(control.Solo, control.Record{})
+			r.Machine.cluster.world.Boot(r)
+		}
+	}
+	r.claim(nil, opened)
 }
 
 // Timeout returns the one that a copy runs with.
@@ -118,14 +145,20 @@ func (r *Replica) Timeout() time.Duration { return r.timers.Timeout }
 
 // Serves reports whether a copy's outputs leave.
 func (r *Replica) Serves() bool {
-	return r.State == control.Solo || r.State == control.Syncing || r.State == control.Protected && !r.handing && r.isConnected()
+	holdsBack := func(f *follower) bool { return f.state != control.Syncing && !r.reaches(f) }
+	return r.State == control.Solo || r.State == control.Syncing || r.State == control.Protected && r.handing == nil && !slices.ContainsFunc(r.followers, holdsBack)
 }
 
-// Share copies the guest's state to the backup and to the disks, after a change of it.
+// Share copies the guest's state to the backups and to the disks, after a change of it.
 func (r *Replica) Share() {
-	if r.store(); r.State == control.Protected && r.isConnected() {
-		r.Peer.Guest = r.Guest
-		r.Peer.store()
+	r.Guest.stored = r.Guest.Writes
+	r.store()
+	for _, f := range r.followers {
+		if f.state != control.Syncing && r.reaches(f) {
+			if f.Guest = r.Guest; f.hasOwnDisk() {
+				f.store()
+			}
+		}
 	}
 }
 
@@ -160,6 +193,7 @@ func (r *Replica) Log(e control.Record) {
 func (r *Replica) Kill() {
 	r.Machine.Replicas = slices.DeleteFunc(r.Machine.Replicas, func(other *Replica) bool { return other == r })
 	r.State = control.Halted
+	r.closeShared()
 	r.die()
 }
 
@@ -168,10 +202,12 @@ func (r *Replica) end(result control.Result) {
 	r.Kill()
 }
 
-// PowerOff ends a primary and its backup in order.
+// PowerOff ends a primary and its backups in order.
 func (r *Replica) PowerOff() {
-	if r.isConnected() {
-		r.Peer.end(control.Result{End: control.EndOff, LastEntry: 1})
+	for _, f := range r.followers {
+		if r.reaches(f) {
+			f.end(control.Result{End: control.EndOff, LastEntry: 1})
+		}
 	}
 	r.end(control.Result{End: control.EndOff, LastEntry: 1})
 }

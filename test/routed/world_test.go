@@ -257,3 +257,5 @@ func (w *world) awaitConditions(server string, limit time.Duration, want ...clie
 		return err == nil && slices.Equal(got, want)
 	})
 }
+
+func (w *world) Carries(_, _ *machines.Machine) bool { return true }

@@ -10,6 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 	"tandem/test/machines"
 )
@@ -61,8 +62,11 @@ func (s *simulation) Boot(r *machines.Replica) {
 // Describe implements machines.World.
 func (s *simulation) Describe(r *machines.Replica, st *control.Status) {
 	st.Addresses, st.Rehearsal.Taps = s.guest.used, cmp.Or(s.taps[r], st.Rehearsal).Taps
-	if s.site.RoutedCard {
-		st.Rehearsal.Taps, st.Arrivals = nil, s.arrivals(r)
+	if _, isTap := vmspec.FirstCard(r.Spec).Tap(); !isTap {
+		st.Rehearsal.Taps = nil
+	}
+	if s.site.isRouted() {
+		st.Arrivals = s.arrivals(r)
 	}
 	if r.Primary && time.Now().Before(s.diskBack) {
 		st.DiskTrouble, st.TroubleSlot = "it does not answer", 1
@@ -85,7 +89,7 @@ func (s *simulation) Ordered(r *machines.Replica, command control.Command) {
 		s.checkReset()
 		s.guest.reboot()
 	case control.CmdSwitch, control.CmdYield:
-		s.checkMove(indexOf(r.Machine), indexOf(r.Peer.Machine))
+		s.checkMove(indexOf(r.Machine), indexOf(r.Backup().Machine))
 	case control.CmdPowerOff, machines.Signal:
 		s.require(!r.Serves() || !s.wanted || s.alone == [2]bool{true, true}, "rule 6: a daemon ends a copy that serves", "")
 	}
@@ -95,6 +99,11 @@ func (s *simulation) Ordered(r *machines.Replica, command control.Command) {
 func (s *simulation) HearsLAN(m *machines.Machine) bool {
 	p := s.lan.ports[indexOf(m)]
 	return p.passes() || s.lan.tag != Untagged && !p.cluster
+}
+
+// Carries implements machines.World.
+func (s *simulation) Carries(from, to *machines.Machine) bool {
+	return !s.lan.ports[indexOf(from)].out && !s.lan.ports[indexOf(to)].in
 }
 
 // Deliver implements machines.World.
@@ -118,7 +127,7 @@ func (s *simulation) rehearse(i int, r *control.Rehearsal, tick time.Duration) {
 	for at := range r.Taps {
 		t, full := &r.Taps[at], false
 		t.OnlySmall = false
-		for other, name := range names {
+		for other, name := range names[:len(s.Machines)] {
 			if _, known := t.Responders[name]; known {
 				t.Responders[name] += tick.Seconds()
 			}

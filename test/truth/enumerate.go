@@ -75,11 +75,11 @@ func sites() (list []Site) {
 	for bits := range 1 << len(new(Site).options()) {
 		for _, tag := range taggings {
 			for _, place := range places {
-				s := Site{Witness: place, Tag: tag}
+				s := Site{Setup: usual, Witness: place, Tag: tag}
 				for i, o := range s.options() {
 					*o.set = bits>>i&1 != 0
 				}
-				testedElsewhere := s.Automatic || s.Fast || s.RoutedCard
+				testedElsewhere := s.Automatic || s.Fast
 				contradictory := s.Told && s.Port || s.ProxyARP && (s.EVPN || s.Deaf)
 				if !testedElsewhere && !contradictory {
 					list = append(list, s)

@@ -19,10 +19,11 @@ import (
 const VLAN = 20
 
 var (
-	usualAddress = netip.MustParseAddr("192.0.2.50")
+	usualAddress = machines.FirstAddress
 	otherAddress = netip.MustParseAddr("192.0.2.51")
 	linkLocal    = netip.MustParseAddr("fe80::50")
 	theClient    = registry.Station{MAC: "02:00:00:00:00:64", IP: netip.MustParseAddr("192.0.2.100")}
+	theRouter    = netip.MustParseAddr("192.0.2.1")
 	routerMAC    = "02:00:00:00:00:01"
 	theDuplicate = registry.Station{MAC: "02:00:00:00:09:99", IP: usualAddress}
 )
@@ -100,7 +101,7 @@ func (s *simulation) overhear(i int, from registry.Station, broadcast bool) {
 	if s.lan.tag != Untagged {
 		a.LAN.VLAN = VLAN
 	}
-	if s.site.RoutedCard {
+	if s.site.isRouted() {
 		a.LAN.Bridge, a.Uplink = "", false
 	}
 	s.Machines[i].Overhear(a)

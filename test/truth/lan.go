@@ -2,7 +2,11 @@
 
 package truth
 
-import "slices"
+import (
+	"slices"
+
+	"tandem/internal/cluster/registry"
+)
 
 // lan has everything that decides which frames arrive. Sites and faults that differ only in name give the same lan.
 type lan struct {
@@ -39,7 +43,7 @@ type port struct {
 func lanOf(s Site, faults []Action) lan {
 	l := lan{tag: s.Tag, dhcp: s.DHCP, port: s.Port, deaf: s.Deaf, told: s.Told, proxy: s.ProxyARP, evpn: s.EVPN}
 	switch {
-	case s.Tag == Untagged && !s.TwoNetworks, s.RoutedCard:
+	case s.Tag == Untagged && !s.TwoNetworks, s.isRouted():
 		l.route = direct
 	case s.Witness == Routed && s.Port && !s.Firewall:
 		l.route = throughRouter
@@ -50,7 +54,7 @@ func lanOf(s Site, faults []Action) lan {
 	l.deadNetwork = has(DeadNetwork, "")
 	l.moved, l.duplicated = has(NewAddress, ""), has(Duplicate, "")
 	for i, m := range names {
-		absent := has(NoVLAN, m) || m == witness && s.Witness != Inside
+		absent := has(NoVLAN, m) || m == witness && (s.Witness != Inside || s.Shape != registry.Witnessed)
 		p := port{in: absent || has(LossIn, m), out: absent || has(LossOut, m), large: has(SmallMTU, m)}
 		lossy := has(LossIn, m) || has(LossOut, m)
 		lacksHostVLAN, dropsHostFrames := has(NoVLAN, m) && s.Tag == Untagged, p.large && !s.Jumbo
@@ -65,7 +69,7 @@ func lanOf(s Site, faults []Action) lan {
 		}
 		l.ports[i] = p
 	}
-	l.deaf = l.deaf || s.RoutedCard && l.ports[2] != port{} // its only third party is the witness
+	l.deaf = l.deaf || s.isRouted() && l.ports[2] != port{} // its only third party is the witness
 	return l
 }
 

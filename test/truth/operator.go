@@ -15,7 +15,6 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/observe"
-	"tandem/internal/cluster/vmspec"
 	"tandem/test/machines"
 )
 
@@ -35,15 +34,13 @@ type requests = func(context.Context, *client.Client) error
 
 // install makes the cluster and its VM.
 func (s *simulation) install() error {
-	image, err := s.Image()
-	for _, name := range names {
-		err = errors.Join(err, s.Add(name, name == witness))
-	}
-	spec := client.Spec{Image: image, CPUs: 1, Memory: 1 << 28, Host: "a", Network: "tap:db0,bridge=br0", Disks: []client.Disk{vmspec.Replicated}}
-	s.configure(&spec)
+	err := s.Build(s.site.Shape)
+	q := s.NewVM(vmName, "a", s.site.Setup)
+	q.Start = false
+	s.configure(&q.Spec)
 	defer s.Sleep(actionGap + machines.Tick/2) // from now on, actions fall between two ticks
 	return errors.Join(err, s.ask(func(ctx context.Context, api *client.Client) error {
-		return errors.Join(api.Create(ctx, client.CreateRequest{Name: vmName, FT: true, Spec: spec}),
+		return errors.Join(api.Create(ctx, q),
 			api.SetNotificationTarget(ctx, client.NotifyTarget{Name: "operator", Webhook: "https://example.org/"}))
 	}))
 }
@@ -51,9 +48,6 @@ func (s *simulation) install() error {
 func (s *simulation) configure(spec *client.Spec) {
 	if s.site.Tag == ByCard {
 		spec.Network += fmt.Sprint(",vlan=", VLAN)
-	}
-	if s.site.RoutedCard {
-		spec.Network = "route:" + usualAddress.String()
 	}
 	if s.site.Port {
 		spec.Service = 6379
@@ -252,7 +246,7 @@ var advised = []struct {
 func (s *simulation) followAdvice() {
 	const timeLimit = 6 * time.Minute // the planner waits for five minutes after many failures
 	for end := time.Now().Add(timeLimit); time.Now().Before(end); s.Sleep(15 * time.Second) {
-		if s.readStatus() && s.info.Protected && s.hasBackup() && s.isServed() {
+		if s.readStatus() && s.isAtItsBest() && (s.hasBackup() || s.site.Backups == 0) && s.isServed() {
 			return
 		}
 		if !s.wanted {

@@ -11,7 +11,7 @@ import (
 func Random(seed uint64) Scenario {
 	random := rand.New(rand.NewPCG(seed, 2))
 	sometimes := func() bool { return random.IntN(3) == 0 }
-	sc := Scenario{Site{Witness: Inside, Tag: Untagged, Told: true, Firewall: sometimes(), Automatic: sometimes(), Fast: sometimes()}, [][]Action{{{Kind: Start}}}}
+	sc := Scenario{Site{Setup: usual, Witness: Inside, Tag: Untagged, Told: true, Firewall: sometimes(), Automatic: sometimes(), Fast: sometimes()}, [][]Action{{{Kind: Start}}}}
 	for range 4 {
 		var step []Action
 		for range 1 + random.IntN(3) {

@@ -22,7 +22,7 @@ import (
 
 // checkEnd checks the report, if all machines are back.
 func (s *simulation) checkEnd() {
-	if !s.isUp(0) || !s.isUp(1) || !s.isUp(2) {
+	if !s.isWhole() {
 		return
 	}
 	s.checkAudit()

@@ -52,7 +52,7 @@ func (s *simulation) keepDiary() {
 	if !isNewSecond() || s.began.IsZero() && !s.isServed() {
 		return
 	}
-	now := second{state: client.StateDown, watched: s.Machines[0].Runs() && s.Machines[1].Runs() && s.isUp(2)}
+	now := second{state: client.StateDown, watched: s.Machines[0].Runs() && s.Machines[1].Runs() && (s.isUp(2) || !s.hasWitness())}
 	switch {
 	case s.isServed():
 		s.require(s.live.Guest.Writes >= s.writes, "rule 8: the guest lacks writes that were acknowledged", "")

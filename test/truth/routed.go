@@ -10,6 +10,7 @@ import (
 
 	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/control"
+	"tandem/internal/host/nic"
 	"tandem/test/machines"
 )
 
@@ -21,7 +22,7 @@ func (s *simulation) Wiring(m *machines.Machine, _ netip.Addr) wiring.State {
 // carriesProbe reports whether a question that would reach a bridged guest also reaches a routed one. From another
 // machine it is full-sized, and another machine with the same address takes it.
 func (s *simulation) carriesProbe(from int) bool {
-	if !s.site.RoutedCard || from == s.primary {
+	if !s.site.isRouted() || from == s.primary {
 		return true
 	}
 	return !s.lan.ports[from].large && !s.lan.ports[s.primary].large && !s.lan.duplicated
@@ -42,6 +43,9 @@ func (s *simulation) arrivals(r *machines.Replica) []control.Arrival {
 	if at, has := s.arrived[r]; has {
 		a.Direct, a.Asked = new(time.Since(at).Seconds()), !s.lan.evpn
 	}
+	if s.has(DeafRouter, "") {
+		a.SilentRouter = theRouter
+	}
 	if at, has := s.confirmed[r]; has {
 		a.Confirmed = map[netip.Addr]float64{netip.MustParseAddr(s.Machines[2].Address): time.Since(at).Seconds()}
 	}
@@ -52,13 +56,14 @@ func (s *simulation) arrivals(r *machines.Replica) []control.Arrival {
 func WithRoutedCard(seed uint64) Scenario {
 	if seed%2 == 0 {
 		sc := Random(seed)
-		sc.RoutedCard = true
+		sc.Card = nic.KindRouted
 		return sc
 	}
 	random, sets := rand.New(rand.NewPCG(seed, 3)), faultSets()
 	for {
 		maybe := func() bool { return random.IntN(2) == 0 }
-		site := Site{Witness: places[random.IntN(2)], Tag: Untagged, RoutedCard: true, TwoNetworks: maybe(), Jumbo: maybe(), Firewall: maybe(), Told: maybe()}
+		site := Site{Setup: usual, Witness: places[random.IntN(2)], Tag: Untagged, TwoNetworks: maybe(), Jumbo: maybe(), Firewall: maybe(), Told: maybe()}
+		site.Card = nic.KindRouted
 		site.Port = !site.Told && maybe()
 		if set := sets[random.IntN(len(sets))]; lanOf(site, slices.Concat(set[0], set[1])).hasQuorum() {
 			return scenarioOf(site, set[0], set[1], seed)

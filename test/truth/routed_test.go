@@ -2,7 +2,11 @@
 
 package truth
 
-import "testing"
+import (
+	"testing"
+
+	"tandem/internal/cluster/condition"
+)
 
 // The rules hold for a routed card too.
 func TestRoutedSeeds(t *testing.T) {
@@ -18,6 +22,8 @@ func TestRoutedFaults(t *testing.T) {
 	for text, want := range map[string]string{
 		": start":                          "a served yes yes",
 		"evpn two-networks: vlan@w start":  "a served yes unknown",
+		": start; deaf-router":             "a served yes yes",
+		": start; move deaf-router":        "b served unknown unknown",
 		": start; freeze":                  "a unserved no unknown down",
 		": start; duplicate":               "a unserved unknown unknown",
 		": start; mac@a":                   "b served yes no",
@@ -26,7 +32,7 @@ func TestRoutedFaults(t *testing.T) {
 		"two-networks jumbo: start; mtu@b": "a served yes unknown",
 	} {
 		t.Run(text, func(t *testing.T) {
-			if states := simulate(t, "routed-card "+text, nil).States; states[len(states)-1].Summary() != want {
+			if states := simulate(t, "card=routed "+text, nil).States; states[len(states)-1].Summary() != want {
 				t.Errorf("it ends with %q, want %q", states[len(states)-1].Summary(), want)
 			}
 		})
@@ -35,7 +41,15 @@ func TestRoutedFaults(t *testing.T) {
 
 // No packets come for a guest that hangs, but that must not keep it from being reset.
 func TestRoutedGuestIsReset(t *testing.T) {
-	if r := simulate(t, "routed-card automatic told: start; freeze", nil); r.Resets != 1 {
+	if r := simulate(t, "card=routed automatic told: start; freeze", nil); r.Resets != 1 {
 		t.Errorf("%d resets, want 1", r.Resets)
+	}
+}
+
+// While the daemon of the primary's host is away, the packets of a routed guest may not reach it. The status must not blame the guest.
+func TestStoppedDaemonIsBlamed(t *testing.T) {
+	r := simulate(t, "card=routed told: start; halt@a network", nil)
+	if list := r.Conditions; !list.Has(condition.CutOff) || list.Has(condition.GuestSilent, condition.CheckFailing) {
+		t.Errorf("the conditions are %v", list)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/nic"
 )
 
 // The rules hold within StepTime of the last change:
@@ -142,7 +144,8 @@ func (s *simulation) undecidable() BlindSpot {
 	filtered := here.fromGuest || there.fromGuest
 	witnessHasFault := s.lan.ports[2] != port{}
 	eitherMayBeAtFault := !here.in || there != port{}
-	return when(s.lan.deaf && (filtered || witnessHasFault && eitherMayBeAtFault), NoThirdParty)
+	asksNobody := s.site.Card == nic.KindTap && witnessHasFault // without a bridge, the hosts can't ask the guest's neighbours
+	return when(asksNobody || s.lan.deaf && (filtered || witnessHasFault && eitherMayBeAtFault), NoThirdParty)
 }
 
 // mayWait reports whether a server that may have the VM's only current disks can't start it.
@@ -172,18 +175,30 @@ func (s *simulation) checkRules() {
 	})
 	wouldBeServed := s.hasBackup() && (vouched || s.lan.serves(other))
 	s.require(st.Failover != client.Yes || wouldBeServed, "rule 2: the client would not be served after a failover", s.hidden(other))
-	otherCouldServe := !s.mayWait() && !s.live.Guest.LinkDown && s.lan.serves(other)
+	mayMove := s.site.Backups > 0
+	otherCouldServe := mayMove && !s.mayWait() && !s.live.Guest.LinkDown && s.lan.serves(other)
 	s.require(st.Served || !otherCouldServe, "rule 3: the other host could serve the client", s.undecidable())
-	allUp := s.isUp(0) && s.isUp(1) && s.isUp(2)
-	faultless := len(s.faults) == 0 && allUp && !s.live.Guest.LinkDown
+	faultless := len(s.faults) == 0 && s.isWhole() && !s.live.Guest.LinkDown
 	portIsTestable := !s.lan.port || s.lan.route != noRoute && !s.lan.firewall
-	if faultless && s.hasBackup() && (portIsTestable || s.info.GuestAnswers.Accepted) {
+	if faultless && (s.hasBackup() || s.site.Backups == 0) && (portIsTestable || s.info.GuestAnswers.Accepted) {
 		excuse := cmp.Or(when(s.filtered[other], UntriedFilter), when(!s.hadAddress && s.info.GuestAnswers.Doubt == client.DoubtAddress, UnknownAddress))
-		s.require(s.info.Protected && st.Failover == client.Yes && !st.ToldDown, "all is well, and the status does not say so", excuse)
+		s.require(s.isAtItsBest() && !st.ToldDown, "all is well, and the status does not say so", excuse)
 	}
 	if firstStep := len(s.States) == 0; firstStep && s.guest.ip == usualAddress && s.guest.used[0].IP == usualAddress {
 		s.hadAddress = true
 	}
+}
+
+// isAtItsBest reports whether the status is the best that the site allows.
+func (s *simulation) isAtItsBest() bool {
+	answers, failsOver := s.info.GuestAnswers.Verdict == client.Yes, s.info.FailoverWorks.Verdict == client.Yes
+	switch {
+	case s.site.Backups == 0:
+		return answers && !failsOver && !s.info.Protected
+	case !s.hasWitness():
+		return answers && s.info.Paired && !s.info.Protected && failsOver == (s.site.Shape == registry.FencedPair)
+	}
+	return s.info.Protected && failsOver
 }
 
 // checkConditions checks rule 5.
@@ -198,7 +213,7 @@ func (s *simulation) checkConditions() {
 		s.require(s.has(FullDisk, "") == list.Has(condition.GuestLowSpace), "rule 5: the status is wrong about the space in the guest", "")
 	}
 	onlyBusy := len(s.faults) == 1 && (s.has(Busy, "a") || s.has(Busy, "b"))
-	allInService := !s.mayWait() && s.isUp(2)
+	allInService := !s.mayWait() && s.isWhole() && s.site.Backups > 0
 	if s.live != nil && allInService && onlyBusy {
 		s.require(s.hasBackup(), "rule 3: a busy server costs the VM its backup", "")
 	}

@@ -15,6 +15,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 	"tandem/test/machines"
 )
@@ -69,6 +70,7 @@ type Result struct {
 	Resets, Starts int                 // that the cluster has made by itself
 	GaveWay        []string            // the servers that have saved their records before they rejoined
 	Voters         []string            // of etcd, at the end
+	Conditions     client.Conditions   // of the VM, at the end
 	Broken         error               // the rules that did not hold
 	Limits         []BlindSpot         // that have excused a rule
 }
@@ -93,6 +95,7 @@ func Simulate(t *testing.T, sc Scenario, trace io.Writer) Result {
 		for _, actions := range sc.Steps {
 			s.step(actions)
 		}
+		s.Conditions = s.info.Conditions
 		s.checkEnd()
 		s.noteMembers()
 		s.over = true
@@ -135,8 +138,13 @@ func (s *simulation) has(fault Kind, machine string) bool {
 
 // isUp reports whether a machine's daemon runs, and is on the cluster's network.
 func (s *simulation) isUp(i int) bool {
-	return s.Machines[i].Runs() && !s.lan.ports[i].cluster && !s.has(Split, names[i])
+	return i < len(s.Machines) && s.Machines[i].Runs() && !s.lan.ports[i].cluster && !s.has(Split, names[i])
 }
+
+// isWhole reports whether all machines are up.
+func (s *simulation) isWhole() bool { return s.isUp(0) && s.isUp(1) && (s.isUp(2) || !s.hasWitness()) }
+
+func (s *simulation) hasWitness() bool { return s.site.Shape == registry.Witnessed }
 
 func (s *simulation) setFaults(faults []Action) {
 	s.faults, s.lan = faults, lanOf(s.site, faults)
@@ -171,7 +179,7 @@ func (s *simulation) applyEvent(kind Kind) {
 	case kind == Reboot && s.live != nil:
 		s.live.Reboot()
 		s.guest.reboot()
-	case kind == Failover && s.hasBackup() && s.isUp(2):
+	case kind == Failover && s.live != nil && (s.hasBackup() || s.site.Backups == 0) && (s.isUp(2) || !s.hasWitness()):
 		s.live.Machine.PowerOff()
 	case kind == PowerCut:
 		for _, m := range s.Machines {
@@ -184,7 +192,7 @@ func (s *simulation) applyEvent(kind Kind) {
 			m.PowerOn()
 		}
 	case kind == Election && s.hasBackup() && s.Etcd.Leader() != "":
-		s.live.Peer.Kill()
+		s.live.Backup().Kill()
 		s.Etcd.Drops.Store(12)
 		s.applyToMachine(s.Machines[slices.Index(names, s.Etcd.Leader())], Blip)
 	case kind == Repair:

@@ -15,10 +15,17 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
+	"tandem/test/matrix"
 )
 
 // Site is how two servers, a witness, a guest and its client are connected.
 type Site struct {
+	// Setup with a routed card has an untagged LAN, whose filters for the guest go by its IP address (routed.go).
+	matrix.Setup
 	Witness     Place
 	Tag         Tagging
 	TwoNetworks bool // the cluster has a network of its own
@@ -32,8 +39,12 @@ type Site struct {
 	EVPN        bool // the switches answer ARP requests for the guest from their table, while its port passes its frames
 	Automatic   bool // the guest is reset if a check fails, and started if it powers off (automatic.go)
 	Fast        bool // the VM has --failover-time 50ms
-	RoutedCard  bool // the guest has a routed card on an untagged LAN, whose filters for the guest go by its IP address (routed.go)
 }
+
+// usual is the Setup of a scenario that names no other.
+var usual = matrix.Setup{Card: nic.KindBridge, Disk: volume.KindReplicated, Shape: registry.Witnessed, Backups: 1}
+
+func (s Site) isRouted() bool { return s.Card == nic.KindRouted }
 
 // Place is where the witness is.
 type Place string
@@ -77,6 +88,9 @@ const (
 	NewAddress  Kind = "address"
 	Duplicate   Kind = "duplicate"
 )
+
+// DeafRouter lets the router of a routed guest ignore the primary.
+const DeafRouter Kind = "deaf-router"
 
 // Only Random has these faults.
 const (
@@ -170,11 +184,14 @@ type option struct {
 
 func (s *Site) options() []option {
 	return []option{{"two-networks", &s.TwoNetworks}, {"jumbo", &s.Jumbo}, {"dhcp", &s.DHCP}, {"firewall", &s.Firewall}, {"port", &s.Port}, {"deaf", &s.Deaf},
-		{"told", &s.Told}, {"proxy-arp", &s.ProxyARP}, {"evpn", &s.EVPN}, {"automatic", &s.Automatic}, {"fast", &s.Fast}, {"routed-card", &s.RoutedCard}}
+		{"told", &s.Told}, {"proxy-arp", &s.ProxyARP}, {"evpn", &s.EVPN}, {"automatic", &s.Automatic}, {"fast", &s.Fast}}
 }
 
 func (s Scenario) String() string {
 	text := fmt.Sprintf("tag=%s witness=%s", s.Tag, s.Witness)
+	if s.Setup != usual {
+		text += " " + strings.ReplaceAll(s.Setup.String(), ",", " ")
+	}
 	for _, o := range s.options() {
 		if *o.set {
 			text += " " + o.name
@@ -189,13 +206,14 @@ func (s Scenario) String() string {
 
 // Parse reads a scenario.
 func Parse(text string) (Scenario, error) {
-	s := Scenario{Site: Site{Witness: Inside, Tag: Untagged}}
+	s := Scenario{Site: Site{Setup: usual, Witness: Inside, Tag: Untagged}}
 	site, steps, _ := strings.Cut(text, ":")
 	for word := range strings.FieldsSeq(site) {
 		name, value, _ := strings.Cut(word, "=")
 		switch at := slices.IndexFunc(s.options(), func(o option) bool { return o.name == word }); {
 		case at >= 0:
 			*s.options()[at].set = true
+		case s.Set(name, value):
 		case name == "tag" && slices.Contains(taggings, Tagging(value)):
 			s.Tag = Tagging(value)
 		case name == "witness" && slices.Contains(places, Place(value)):
@@ -208,7 +226,7 @@ func Parse(text string) (Scenario, error) {
 		var actions []Action
 		for word := range strings.FieldsSeq(step) {
 			kind, machine, _ := strings.Cut(word, "@")
-			known := slices.Concat(guestFaults, events, commands, falseResetCauses, []Kind{DeadNetwork, FullDisk, NoTieBreaker})
+			known := slices.Concat(guestFaults, events, commands, falseResetCauses, []Kind{DeadNetwork, FullDisk, NoTieBreaker, DeafRouter})
 			if machine != "" {
 				known = slices.Concat(portFaults, machineFaults, machineEvents)
 			}

@@ -14,7 +14,7 @@ import (
 
 func playAll(t *testing.T, scenarios map[string]string) {
 	for name, steps := range scenarios {
-		t.Run(name, func(t *testing.T) { simulate(t, func(w *world) { w.play(steps) }) })
+		t.Run(name, func(t *testing.T) { simulate(t, plain, func(w *world) { w.play(steps) }) })
 	}
 }
 
@@ -47,7 +47,8 @@ func TestClusterOfTwo(t *testing.T) {
 		"a blackout":                      "vms; off a; off b; on a; 60s; serving - -; on b; paired; boots 2",
 		"a witness comes and goes":        "vms; witness; 15s; says a [protected]; off w; 5s; remove w; 60s; paired; says a no-witness; paused x 200ms; paused y 200ms; off b; 5s; serving a -",
 		"a metered witness":               "witness; vms; 10s; leader witness; metered; 50s; leader server; says a [protected]; paused x 200ms; off a; 5s; serving b b",
-		"a backup is seen to fall behind": "vms; lan on; cut a; 20s; off a; kill b; on b; 10s; dead a; 40s; serving - b; says b --from-stale; lan off; connect a; on a; paired",
+		"a backup is seen to fall behind": "bridges; vms; cut a; 20s; off a; kill b; on b; 10s; dead a; 40s; serving - b; says b --from-stale; connect a; on a; paired",
+		"also if pulses are filtered":     "routed; vms; no-pulses b; cut a; 30s; off a; 20s; confirm a; forecast stale; 40s; serving - b",
 		// This is the control for the check of lost writes.
 		"an operator overrules too late": "vms; cut a; 10s; off a; may-lose; dead a; 5s; lost 1; connect a; on a; paired; says b disk-set-aside",
 	})
@@ -62,7 +63,7 @@ func TestFencing(t *testing.T) {
 		"only the second can fence":      armed + "bmc-down b; cut a; 40s; serving b b; fenced 1 0; boots 0",
 		"a server has no power":          armed + "unplug b; 40s; serving a -; paused x 26s; dead b; 5s; serving a a; boots 0",
 		"the proof comes too late":       armed + "bmc-down a; bmc-down b; cut a; 30s; serving a b; off a; 40s; serving - b",
-		"both stay on the LAN":           armed + "lan on; cut a; 30s; serving a b; fenced 0 0",
+		"both stay on the LAN":           "bridges; " + armed + "cut a; 30s; serving a b; fenced 0 0",
 		"a daemon is stopped":            armed + "kill b; 40s; on b; 10s; crash b; 5s; serving a a; paused x 2s; paused y 2s; fenced 0 0",
 		"a daemon forgets no promise":    armed + "bmc-down b; cut a; kill a; on a; 40s; serving b b",
 		"the witness is away":            "witness; " + armed + "off w; 15s; cut b; 30s; serving a a; fenced 0 1; on w; connect b; on b; paired; boots 0",
@@ -117,7 +118,7 @@ func TestShortCuts(t *testing.T) {
 func TestRandomFaults(t *testing.T) {
 	for seed := range uint64(tier.Rounds(4)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			simulate(t, func(w *world) { w.storm(seed) })
+			simulate(t, plain, func(w *world) { w.storm(seed) })
 		})
 	}
 }
@@ -127,7 +128,7 @@ func (w *world) storm(seed uint64) {
 	pick := func(words string) string { list := strings.Fields(words); return list[random.IntN(len(list))] }
 	w.play([]string{"vms", "witness; vms; off w", "devices; vms", "witness; devices; vms; off w"}[seed%4])
 	w.Etcd.SetLate(func() time.Duration { return time.Duration(late.IntN(2)*late.IntN(8000)) * time.Millisecond })
-	a, b := w.machine("a"), w.machine("b")
+	a, b := w.Machine("a"), w.Machine("b")
 	for range 3 {
 		for range 6 {
 			m, fenced := w.Machines[random.IntN(len(w.Machines))], [2]int{a.Fenced, b.Fenced}

@@ -6,12 +6,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/nic"
+	"tandem/test/machines"
 )
 
 func other(server string) string { return map[string]string{"a": "b", "b": "a"}[server] }
@@ -35,42 +39,44 @@ func (w *world) play(steps string) {
 func (w *world) strike(verb, name string) (known bool) {
 	switch verb {
 	case "off", "unplug":
-		w.machine(name).DeadBMC = verb == "unplug"
-		w.machine(name).PowerOff()
+		w.Machine(name).DeadBMC = verb == "unplug"
+		w.Machine(name).PowerOff()
 	case "on":
-		w.machine(name).DeadBMC = false
-		w.machine(name).PowerOn()
+		w.Machine(name).DeadBMC = false
+		w.Machine(name).PowerOn()
 	case "bmc-down":
-		w.machine(name).DeadBMC = true
+		w.Machine(name).DeadBMC = true
 	case "cut", "connect":
-		w.machine(name).Cut(verb == "cut")
+		w.Machine(name).Cut(verb == "cut")
 	case "kill":
-		w.machine(name).KillDaemon()
+		w.Machine(name).KillDaemon()
 	case "crash": // of all copies there
-		for m := w.machine(name); len(m.Replicas) > 0; {
+		for m := w.Machine(name); len(m.Replicas) > 0; {
 			m.Replicas[0].Kill()
 		}
-	case "lan":
-		w.lan = name == "on"
+	case "routed":
+		w.setup.Card = nic.KindRouted
+	case "no-pulses":
+		w.Machine(name).DropsPulses = true
 	case "bridges":
-		w.bridged = true
+		w.setup.Card = nic.KindBridge
 	case "isolate": // from both networks
-		w.offLAN = name
-		w.machine(name).Cut(true)
+		w.Machine(name).OffLAN = true
+		w.Machine(name).Cut(true)
 	case "repair":
-		w.offLAN = ""
-		w.machine(name).Cut(false)
+		w.Machine(name).OffLAN = false
+		w.Machine(name).Cut(false)
 	case "hang": // its BMC still says on
-		w.machine(name).KillDaemon()
-		w.machine(name).Cut(true)
-		w.machine(name).Stalled = time.Now().Add(time.Hour)
+		w.Machine(name).KillDaemon()
+		w.Machine(name).Cut(true)
+		w.Machine(name).Stalled = time.Now().Add(time.Hour)
 	case "delay": // of a server's device
 		server, delay, _ := strings.Cut(name, " ")
-		w.machine(server).Device.Delay, _ = time.ParseDuration(delay)
+		w.Machine(server).Device.Delay, _ = time.ParseDuration(delay)
 	case "port":
-		w.machine(name).Device.Port = true
+		w.Machine(name).Device.Port = true
 	case "shared":
-		w.machine(name).Device.Shared = true
+		w.Machine(name).Device.Shared = true
 	case "drops":
 		w.Etcd.Drops.Store(4)
 	default:
@@ -92,19 +98,25 @@ func (w *world) command(verb, rest string) error {
 	case "witness":
 		return w.Add("w", true)
 	case "devices":
-		w.play("device a a; device b b; evacuate b; test b; restore b; evacuate a; test a; restore a; 12s")
-		w.machine("a").Fenced, w.machine("b").Fenced = 0, 0
-		return nil
+		return w.ArmDevices()
 	case "reboot":
 		host = other(host)
 	}
-	return w.machine(cmp.Or(other(host), "a")).Ask(func(ctx context.Context, api *client.Client) (err error) {
+	return w.Machine(cmp.Or(other(host), "a")).Ask(func(ctx context.Context, api *client.Client) (err error) {
 		switch verb {
 		case "dead", "dead-unsure":
 			var answer client.Continued
 			if answer, err = api.Continue(ctx, client.ContinueRequest{Off: strings.Fields(rest), AcceptRisk: verb == "dead"}); err == nil && answer.Quorum {
 				err = api.ChangeNode(ctx, host, client.NodeChange{Dead: new(true)})
 			}
+		case "confirm": // that the server and any witness are off, as tandem cluster dead --yes does
+			off := []string{host}
+			if w.setup.Shape == registry.Witnessed {
+				off = append(off, "w")
+			}
+			var answer client.Rescue
+			answer, err = api.Dead(ctx, client.DeadRequest{Off: off, AcceptRisk: true})
+			w.forecast = answer.VMs
 		case "evacuate":
 			err = api.ChangeNode(ctx, host, client.NodeChange{Evacuation: new(observe.ForceEvacuate)})
 		case "restore":
@@ -128,25 +140,12 @@ func (w *world) command(verb, rest string) error {
 		case "begin-test":
 			err = api.TestFenceDevice(ctx, host)
 		case "test":
-			err = testDevice(ctx, api, host)
+			err = machines.TestDevice(ctx, api, host)
 		default:
 			panic("there is no step " + verb)
 		}
 		return err
 	})
-}
-
-func testDevice(ctx context.Context, api *client.Client, host string) error {
-	id := client.NewTaskID()
-	if err := api.TestFenceDevice(client.WithTaskID(ctx, id), host); err != nil {
-		return err
-	}
-	for ; ctx.Err() == nil; time.Sleep(time.Second) {
-		if t, err := api.Task(ctx, id); err == nil && t.Over() {
-			return t.Err()
-		}
-	}
-	return ctx.Err()
 }
 
 func (w *world) expect(verb, rest string) (known bool) {
@@ -157,6 +156,11 @@ func (w *world) expect(verb, rest string) (known bool) {
 		w.awaitPairs()
 	case "may-lose":
 		w.mayLose = true
+	case "forecast": // of the last confirmation, for x
+		got = "none"
+		if at := slices.IndexFunc(w.forecast, func(f client.Forecast) bool { return f.VM == "x" }); at >= 0 {
+			got = string(w.forecast[at].Fate)
+		}
 	case "lost":
 		got = fmt.Sprint(w.lost)
 	case "serving": // the hosts of x and y
@@ -166,7 +170,7 @@ func (w *world) expect(verb, rest string) (known bool) {
 	case "boots":
 		got = fmt.Sprint(x.boots + y.boots)
 	case "fenced": // how often a and b were
-		got = fmt.Sprint(w.machine("a").Fenced, w.machine("b").Fenced)
+		got = fmt.Sprint(w.Machine("a").Fenced, w.Machine("b").Fenced)
 	case "leader":
 		got = map[bool]string{true: "witness", false: "server"}[w.Etcd.Leader() == "w"]
 	case "told":
@@ -195,13 +199,13 @@ func (w *world) expect(verb, rest string) (known bool) {
 	case "sent": // words of a message
 		got = fmt.Sprint(w.messages)
 	case "lists": // a, the fence devices
-		w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) error {
+		w.must(w.Machine("a").Ask(func(ctx context.Context, api *client.Client) error {
 			list, err := api.FenceDevices(ctx)
 			got = fmt.Sprintf("%+v", list)
 			return err
 		}))
 	case "calm": // a reports no order to a fence device
-		w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) error {
+		w.must(w.Machine("a").Ask(func(ctx context.Context, api *client.Client) error {
 			i, err := api.Info(ctx)
 			if i.Conditions.Has(condition.Fenced, condition.FenceUnconfirmed) {
 				return fmt.Errorf("the status has %v", i.Conditions)
@@ -209,7 +213,7 @@ func (w *world) expect(verb, rest string) (known bool) {
 			return err
 		}))
 	case "warns": // a, about the cluster
-		w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) error {
+		w.must(w.Machine("a").Ask(func(ctx context.Context, api *client.Client) error {
 			i, err := api.Info(ctx)
 			got = fmt.Sprint(i.Conditions)
 			return err

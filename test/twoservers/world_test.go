@@ -8,17 +8,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/notify"
-	"tandem/internal/cluster/probe"
-	"tandem/internal/cluster/vmspec"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
+	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
 	"tandem/test/machines"
+	"tandem/test/matrix"
 )
 
 // homes are the servers on which the VMs start.
@@ -27,13 +28,12 @@ var homes = map[string]string{"x": "a", "y": "b"}
 // world implements machines.World.
 type world struct {
 	*machines.Cluster
+	machines.PlainLAN
 	t        *testing.T
+	setup    matrix.Setup
 	clients  map[string]*writer // by VM
 	messages []string
-	lan      bool   // the servers hear each other on a LAN that no cut affects
-	offLAN   string // the server whose port passes nothing, although it has a carrier
-	bridged  bool   // the VMs have taps on a LAN with the real rhythms
-	echoed   map[*machines.Replica]time.Time
+	forecast []client.Forecast
 	mayLose  bool // an operator has overruled a tie-breaker that was used
 	lost     int  // how often a VM has served without some acknowledged write
 	over     atomic.Bool
@@ -57,11 +57,7 @@ func (w *world) Tick() {
 		}
 		c.gap = max(c.gap, time.Since(c.answered))
 	}
-	for _, r := range w.Replicas() {
-		if w.bridged && w.offLAN == "" && w.machine(other(r.Machine.Name)).Runs() && time.Since(w.echoed[r]) >= 2*time.Second {
-			w.echoed[r] = time.Now()
-		}
-	}
+	w.SendTestFrames(w.Cluster)
 }
 
 func (w *world) write(c *writer, r *machines.Replica) {
@@ -80,22 +76,7 @@ func (w *world) write(c *writer, r *machines.Replica) {
 
 func (w *world) Boot(r *machines.Replica) { w.clients[r.VM].boots++ }
 
-func (w *world) Ordered(*machines.Replica, control.Command)          {}
-func (w *world) Ask(*machines.Machine, probe.Question) probe.Outcome { return probe.Outcome{} }
-
-// HearsLAN has an answer once a second.
-func (w *world) HearsLAN(m *machines.Machine) bool {
-	return m.Name != w.offLAN && time.Now().Nanosecond() < 250e6
-}
-
-func (w *world) Describe(r *machines.Replica, s *control.Status) {
-	if partner := w.machine(other(r.Machine.Name)); w.lan && partner.Runs() {
-		s.Rehearsal.Taps = []control.TapTests{{Responders: map[string]float64{partner.Name: 0}}}
-	} else if at, ever := w.echoed[r]; ever {
-		age := time.Since(at).Seconds()
-		s.Rehearsal.Taps = []control.TapTests{{Name: r.VM + "0", MTU: 1500, Passed: true, Silent: max(0, age-2), Responders: map[string]float64{partner.Name: age}}}
-	}
-}
+func (w *world) Ordered(*machines.Replica, control.Command) {}
 
 func (w *world) Deliver(_ *machines.Machine, m notify.Message) error {
 	w.messages = append(w.messages, m.Title+": "+m.Text)
@@ -120,33 +101,25 @@ func (w *world) must(err error) {
 	}
 }
 
-func (w *world) machine(name string) *machines.Machine {
-	return w.Machines[slices.IndexFunc(w.Machines, func(m *machines.Machine) bool { return m.Name == name })]
-}
+// plain is the setup of the scenarios that are about no particular card or disk.
+var plain = matrix.Setup{Card: nic.KindNone, Disk: volume.KindReplicated, Shape: registry.Pair, Backups: 1}
 
-// simulate makes a cluster of two servers, and calls test.
-func simulate(t *testing.T, test func(*world)) {
-	w := &world{t: t, echoed: map[*machines.Replica]time.Time{}}
+// simulate makes a cluster without VMs, and calls test.
+func simulate(t *testing.T, s matrix.Setup, test func(*world)) {
+	w := &world{t: t, setup: s}
 	machines.Run(t, w, func(c *machines.Cluster) {
 		w.Cluster, w.clients = c, map[string]*writer{"x": {}, "y": {}}
 		defer w.over.Store(true)
-		w.must(errors.Join(c.Add("a", false), c.Add("b", false)))
+		w.must(c.Build(s.Shape))
 		test(w)
 	})
 }
 
 func (w *world) createVMs() {
-	image, err := w.Image()
-	w.must(err)
-	w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) (err error) {
-		for vm, host := range homes {
-			spec := client.Spec{Image: image, CPUs: 1, Memory: 1 << 28, Host: host, Network: "none", Disks: []client.Disk{vmspec.Replicated}}
-			if w.bridged {
-				spec.Network = "tap:" + vm + "0,bridge=br0"
-			}
-			err = errors.Join(err, api.Create(ctx, client.CreateRequest{Name: vm, FT: true, Start: true, Spec: spec}))
-		}
-		return errors.Join(err, api.SetNotificationTarget(ctx, client.NotifyTarget{Name: "operator", Webhook: "https://example.org/"}))
+	x, y := w.NewVM("x", homes["x"], w.setup), w.NewVM("y", homes["y"], w.setup)
+	w.must(w.Machine("a").Ask(func(ctx context.Context, api *client.Client) error {
+		return errors.Join(api.Create(ctx, x), api.Create(ctx, y),
+			api.SetNotificationTarget(ctx, client.NotifyTarget{Name: "operator", Webhook: "https://example.org/"}))
 	}))
 	w.awaitPairs()
 	for _, c := range w.clients {
@@ -156,16 +129,13 @@ func (w *world) createVMs() {
 
 // createPlainVM starts the VM z, which has no fault tolerance.
 func (w *world) createPlainVM(host string) error {
-	image, err := w.Image()
-	spec := client.Spec{Image: image, CPUs: 1, Memory: 1 << 28, Host: host, Network: "none", Disks: []client.Disk{vmspec.Replicated}}
+	q := w.NewVM("z", host, matrix.Setup{Card: nic.KindNone, Disk: volume.KindReplicated})
 	w.clients["z"] = &writer{}
-	return errors.Join(err, w.machine(host).Ask(func(ctx context.Context, api *client.Client) error {
-		return api.Create(ctx, client.CreateRequest{Name: "z", Start: true, Spec: spec})
-	}))
+	return w.Machine(host).Ask(func(ctx context.Context, api *client.Client) error { return api.Create(ctx, q) })
 }
 
 func (w *world) info(host, vm string) (i client.VMInfo) {
-	_ = w.machine(host).Ask(func(ctx context.Context, api *client.Client) (err error) { // without an answer, it is empty
+	_ = w.Machine(host).Ask(func(ctx context.Context, api *client.Client) (err error) { // without an answer, it is empty
 		i, _, err = api.VMOrCopy(ctx, vm)
 		return err
 	})
@@ -175,7 +145,7 @@ func (w *world) info(host, vm string) (i client.VMInfo) {
 func (w *world) awaitPairs() {
 	for vm := range homes {
 		for end := time.Now().Add(7 * time.Minute); !w.over.Load(); w.Sleep(2 * time.Second) {
-			if i := w.info("a", vm); i.Paired && w.clients[vm].host != "" {
+			if i := w.info("a", vm); (i.Paired || w.setup.Backups == 0) && w.clients[vm].host != "" {
 				break
 			} else if time.Now().After(end) {
 				w.Failf("%s stays %s: %s", vm, i.Status, i.Detail)

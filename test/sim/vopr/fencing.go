@@ -26,12 +26,13 @@ var Fencing = []string{markSwitchedOff, markSecondTurn, markHealed, markRefused,
 
 // pair is what surrounds two servers without a witness: their networks, their etcd and their fence devices.
 type pair struct {
-	c       *cluster
-	servers [2]server
-	hasLAN  bool  // the VMs are on bridges, so the servers have answers from a LAN and from each other
-	cut     bool  // the cluster's network is cut
-	split   bool  // the LAN is split, and each server still has answers from its half
-	dead    *host // that was confirmed to be off, and has not rejoined
+	c         *cluster
+	servers   [2]server
+	hasLAN    bool       // the VMs are on bridges, so the servers have answers from a LAN and from each other
+	echoEvery world.Time // and how often they hear each other
+	cut       bool       // the cluster's network is cut
+	split     bool       // the LAN is split, and each server still has answers from its half
+	dead      *host      // that was confirmed to be off, and has not rejoined
 }
 
 // server is one of a pair.
@@ -58,7 +59,7 @@ func (c *cluster) drawPair() *pair {
 	p := &c.plan
 	p.hosts, p.vms, p.clients, p.rounds, p.long, p.faults = 2, 1+c.chance().IntN(3), 1, 3, true, nil
 	p.timeout, p.think, p.patience, p.look, p.hashEvery, p.cloneRate = 300*ms<<c.chance().IntN(3), 2*sim.Second, sim.Second, sim.Second, sim.Second, 0
-	r := &pair{c: c, hasLAN: !c.one(4)}
+	r := &pair{c: c, hasLAN: !c.one(4), echoEvery: 2 * sim.Second}
 	for i := range r.servers {
 		d := device{exists: !c.one(8), timed: true, shared: c.one(4), login: 100*ms + c.upTo(300*ms), delay: 50*ms + c.upTo(sim.Second)}
 		switch c.chance().IntN(6) {
@@ -93,7 +94,7 @@ func (p *pair) sendEcho(i int) {
 	next := 250 * ms
 	lanJoins := !p.split && !p.servers[0].offLAN && !p.servers[1].offLAN
 	if h := p.c.hosts[i]; h.up && p.other(h).daemon != nil && lanJoins {
-		p.servers[i].echo, next = (&daemon{c: p.c, h: h}).now(), 2*sim.Second
+		p.servers[i].echo, next = (&daemon{c: p.c, h: h}).now(), p.echoEvery
 	}
 	p.c.w.After(next, func() { p.sendEcho(i) })
 }

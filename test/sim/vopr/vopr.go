@@ -32,6 +32,7 @@
 package vopr
 
 import (
+	"cmp"
 	"fmt"
 
 	"tandem/internal/core/world"
@@ -54,6 +55,7 @@ type Options struct {
 	Ties    bool           // primaries reserve their next epoch; see ties.go
 	Fencing bool           // and there are two servers with fence devices; see fencing.go
 	Bridged bool           // and further cards; see bridged.go
+	Setup   *Setup         // nil if the seed draws everything
 	// Trace is told what happens, as it does.
 	Trace func(line string)
 }
@@ -111,6 +113,9 @@ func Run(seed uint64, o Options) *Result {
 	if o.Several {
 		c.plan.widen(c.chance())
 	}
+	if o.Setup != nil {
+		o.Setup.fix(&c.plan)
+	}
 	if o.Bridged { // other clients would take most of the time
 		c.plan.bridged, c.plan.vms, c.plan.clients, c.plan.think = true, 1, 1, max(c.plan.think, 64*ms)
 	}
@@ -121,6 +126,9 @@ func Run(seed uint64, o Options) *Result {
 	if o.Fencing {
 		c.pair = c.drawPair()
 		storm = c.pair.round
+		if o.Setup != nil {
+			c.pair.hasLAN, c.pair.echoEvery = o.Setup.SignEvery > 0, cmp.Or(o.Setup.SignEvery, c.pair.echoEvery)
+		}
 	}
 	c.build()
 	for round := 0; round < c.plan.rounds && len(c.broken()) == 0; round++ {
