@@ -121,7 +121,7 @@ type Spec struct {
 	GuestAgent   *bool  `json:"guest_agent,omitempty"`                                           // Whether the VM has a port for QEMU's guest agent. The default is true.
 	GuestFreeze  *bool  `json:"guest_freeze,omitempty"`                                          // Whether the guest agent freezes the file systems for a snapshot. The default is true.
 	OnDivergence string `json:"on_divergence,omitempty" jsonschema:"enum=restart,enum=continue"` // What a diverged backup does if the primary is lost.
-	DiskError    string `json:"disk_error,omitempty" jsonschema:"enum=report,enum=stop"`         // What happens if a disk fails or is full.
+	DiskError    string `json:"disk_error,omitempty" jsonschema:"enum=report,enum=stop"`         // What happens if a disk fails. A VM always waits for a full host.
 	// What happens if the guest's kernel panics or its watchdog expires. A new VM gets reset; in an existing one, none means
 	// report.
 	OnCrash   string `json:"on_crash,omitempty" jsonschema:"enum=report,enum=reset"`

@@ -223,7 +223,9 @@ func (d *Disk) finish(q event.DiskRequest, again world.Time) {
 		if q.Changes() {
 			d.s.forgetSums(q.Offset, q.Length)
 		}
-	} else if !d.s.damaged(q) && (!d.s.Full || q.Op != event.DiskWrite) {
+	} else if d.s.Full && q.Op == event.DiskWrite {
+		done.Full = true
+	} else if !d.s.damaged(q) {
 		done.Status, done.Data = event.DiskOK, d.s.run(q)
 	}
 	d.done = append(d.done, done)

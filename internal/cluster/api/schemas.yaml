@@ -1049,7 +1049,7 @@
         "guest_agent": {"type":"boolean","description":"Whether the VM has a port for QEMU's guest agent. The default is true."}
         "guest_freeze": {"type":"boolean","description":"Whether the guest agent freezes the file systems for a snapshot. The default is true."}
         "on_divergence": {"type":"string","enum":["restart","continue"],"description":"What a diverged backup does if the primary is lost."}
-        "disk_error": {"type":"string","enum":["report","stop"],"description":"What happens if a disk fails or is full."}
+        "disk_error": {"type":"string","enum":["report","stop"],"description":"What happens if a disk fails. A VM always waits for a full host."}
         "on_crash": {"type":"string","enum":["report","reset"],"description":"What happens if the guest's kernel panics or its watchdog expires. A new VM gets reset; in an existing one, none means report."}
         "clone_rate": {"type":"integer","format":"int64","description":"Limit in bytes per second for copying the VM to a new backup."}
         "cpu_model": {"type":"string","description":"On KVM, the processor that the guest sees. The default is what the hosts share when the VM boots."}

@@ -37,6 +37,11 @@ var (
 		Means:  "A host can't reach a store.",
 		Remedy: "Check the store's machine, and the network to it.",
 		Guide:  "operations.md#failures-with-a-store-or-a-switch", Commands: []string{seeNodes}})
+	DiskFull = vmKinds.declare("disk-full", Meaning{
+		Severity: critical, Status: StatusDiskDown, Affects: Guest | Failover, Traits: Outside, Message: notify.Down,
+		Means:  "The VM is paused, because the server or store that holds its disk has no space left. The guest has lost nothing.",
+		Remedy: "Free some space there, or enlarge the file system. The VM then continues by itself.",
+		Guide:  "operations.md#a-servers-disk-is-full-or-failing", Commands: []string{seeEvents, seeSpace}})
 	DiskDown = vmKinds.declare("disk-down", Meaning{Severity: warning, Status: StatusDiskDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
 		Means:  "A disk hangs, has returned an error in the last minute, or is no longer served.",
 		Remedy: "Check the drives that hold it; tandem events {vm} shows the errors.",

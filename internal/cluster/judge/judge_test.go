@@ -33,6 +33,7 @@ type healthCase struct {
 	old     string            // a host whose daemon reports no checks
 	network string
 	trouble string       // of the primary's disk
+	full    bool         // that disk has no space
 	word    cluster.Word // that the planner gives
 }
 
@@ -66,7 +67,7 @@ func (h healthCase) view() *View {
 		i.Backup = nil
 	}
 	sv := SurveyOf(s, noon)
-	sv.Describe(&i, Facts{Plan: cluster.Status{Word: h.word}, copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, Primary: registry.Copy{Trouble: h.trouble}})
+	sv.Describe(&i, Facts{Plan: cluster.Status{Word: h.word}, copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, Primary: registry.Copy{Trouble: h.trouble, TroubleSlot: 1, DiskFull: h.full}})
 	v.VMs = []client.VMInfo{i}
 	v.Components = sv.Components(v.VMs)
 	v.subjects = v.outageSubjects()
@@ -103,6 +104,14 @@ func TestStatusNamesTheCause(t *testing.T) {
 		if i.Status != c.status || !strings.HasPrefix(i.Detail, c.detail) || (c.detail == "") != (i.Detail == "") || i.Protected != (c.status == "protected") {
 			t.Errorf("%s: protected %v, %q, %q; want %q, %q", name, i.Protected, i.Status, i.Detail, c.status, c.detail)
 		}
+	}
+}
+
+// A VM that is paused for space is in a critical state, which names the disk.
+func TestFullDiskIsCritical(t *testing.T) {
+	i := healthCase{trouble: "no space", full: true}.view().VMs[0]
+	if c := i.Conditions[0]; c.Kind != "disk-full" || c.Subject != "0" || c.Severity != client.SeverityCritical || i.Protected {
+		t.Errorf("%+v", i.Conditions)
 	}
 }
 

@@ -32,7 +32,7 @@ var partKinds = map[string]client.ConditionKind{
 }
 
 // partRule finds the components that are down. A VM that is off needs none.
-func partRule(i *client.VMInfo) (list []condition.Finding) {
+func partRule(i *client.VMInfo, primary registry.Copy) (list []condition.Finding) {
 	if !i.Power || i.Off() {
 		return nil
 	}
@@ -47,6 +47,9 @@ func partRule(i *client.VMInfo) (list []condition.Finding) {
 		f := failureOf(kind, c)
 		if c.Kind == client.KindDisk {
 			f.Subject = path.Base(c.Name) // its slot
+			if primary.DiskFull && f.Subject == strconv.Itoa(primary.TroubledSlot()) {
+				f.Kind, f.Summary, f.Evidence = condition.DiskFull, "it is paused until there is space for disk "+f.Subject, primary.Trouble
+			}
 		}
 		list = append(list, f)
 	}

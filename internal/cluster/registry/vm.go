@@ -94,6 +94,7 @@ type Copy struct {
 	Machine     uint32 `json:"machine_version,omitempty"` // that it runs
 	Trouble     string `json:"trouble,omitempty"`         // the current error of a disk
 	TroubleSlot int    `json:"trouble_slot,omitempty"`    // that disk's slot plus one; see TroubledSlot
+	DiskFull    bool   `json:"disk_full,omitempty"`       // the VM is paused until there is space for that disk
 	Unasked     bool   `json:"unasked,omitempty"`         // its guest has powered off, and nobody had asked the cluster for that
 	Crash       string `json:"crash,omitempty"`           // why its guest is down
 	PowerOns    uint64 `json:"power_ons,omitempty"`       // it changes with every reset of its guest

@@ -206,7 +206,7 @@ var Settings = []Setting{
 	{Flag: "on-divergence", JSON: "on_divergence", In: pair, Topic: Protection, Reach: Harmless, Default: "restart", Choices: []string{"restart", "continue"},
 		Help: "what a backup does if it has diverged from the log and the primary is lost: restart (boot the VM from its disk) or continue"},
 	{Flag: "disk-error", JSON: "disk_error", In: pair, Topic: Protection, Reach: Harmless, Default: "report", Choices: []string{"report", "stop"},
-		Help: "what to do if a disk fails or is full: report (pass the error to the guest) or stop (pause the VM until 'tandem replica ctl SOCKET resume')"},
+		Help: "what to do if a disk fails: report (pass the error to the guest) or stop (pause the VM until 'tandem replica ctl SOCKET resume'); a VM always waits for a full host"},
 	{Flag: "clone-rate", JSON: "clone_rate", In: pair, Topic: Protection, Reach: Harmless, Unit: Bytes,
 		Help: "bandwidth limit for copying the VM to a new backup, in bytes per second or with K, M or G; default: no limit"},
 

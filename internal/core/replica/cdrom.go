@@ -49,7 +49,7 @@ func (r *Replica) cdrom(drive int) (*primary, event.DeviceID, error) {
 	case p.ft.Cloning():
 		err = refused("a new backup is being created: try again when it is ready")
 	case p.failures.stopped:
-		err = refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
+		err = p.failures.refusal()
 	default:
 		return p, slots[drive], nil
 	}

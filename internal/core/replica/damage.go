@@ -16,7 +16,7 @@ import (
 // error. But the backup's disk may fail as well, as when both hosts fill up, and a backup can't go live
 // while it lacks a write that the guest knows to be done. So the primary keeps all completions from the
 // guest until the backup has done everything that the guest had asked for. If the backup is lost
-// instead, the guest gets the error.
+// instead, the guest gets the error, or waits for space (diskfull.go).
 
 // failoverWait is how long a primary with a failed disk waits for that. A backup whose own disk fails gives up sooner.
 const failoverWait = 10 * ft.Second

@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -17,7 +18,7 @@ import (
 // seen to the disk (Config.StopOnDiskError). The pair is not touched by either: a
 // machine that stops writes no log, and its backup waits with it. If the primary is
 // lost meanwhile its backup goes on, begins the request again, and stops too if that
-// fails.
+// fails. A disk that is full always stops the machine (diskfull.go).
 //
 // What is tried again must keep its place in the order (§3.4): a later request that
 // overlaps it, and was in the disk's hands already, has run too early and is run again
@@ -26,9 +27,12 @@ import (
 // failures are the requests that failed and of which the guest doesn't know.
 type failures struct {
 	broken  []brokenRequest
-	stopped bool // the machine, for the operator to see to a disk
+	stopped bool // the machine, until these have succeeded or the guest is told
 	told    [len(world.Devices{}.Disks)]diskTrouble
 	used    [len(world.Devices{}.Disks)]ft.Time // when a disk last did something for the guest
+
+	needsOperator bool // one has failed for another reason than a lack of space
+	room          roomWait
 }
 
 // diskTrouble is what the guest was told of a disk.
@@ -62,11 +66,11 @@ func (r *primary) keepsError(done event.DiskDone) bool {
 		}
 		return true
 	}
-	if done.Status != event.DiskIOError || !r.cfg.StopOnDiskError {
+	r.failures.room.forget(done)
+	if done.Status != event.DiskIOError || !done.Full && !r.cfg.StopOnDiskError {
 		r.noteError(done)
 		return false
 	}
-	r.failures.stopped = true
 	first := len(r.failures.broken)
 	found := false
 	for _, q := range r.m.PendingDisk() {
@@ -75,8 +79,7 @@ func (r *primary) keepsError(done event.DiskDone) bool {
 		case q.ID == done.ID:
 			found = true
 			r.failures.broken = append(r.failures.broken, brokenRequest{DiskRequest: q, done: done})
-			r.report(Event{Kind: report.DiskFailed, Text: fmt.Sprintf("the disk in slot %d failed to %s: the VM is paused; fix the disk, then use 'resume' to retry, or 'report' to pass the error to the guest",
-				q.Device, (&operation{DiskRequest: q}).what())})
+			r.noteStop(q, done)
 		case found && r.failures.before(q, first) && r.inHand(q):
 			r.failures.broken = append(r.failures.broken, brokenRequest{DiskRequest: q, old: true})
 		}
@@ -84,8 +87,19 @@ func (r *primary) keepsError(done event.DiskDone) bool {
 	return true
 }
 
-// noteError tells the operator of an error that the guest gets, once in a while: a disk that
-// is full fails a lot.
+// noteStop says what the machine has stopped for.
+func (r *primary) noteStop(q event.DiskRequest, done event.DiskDone) {
+	if r.failures.stopped = true; done.Full {
+		r.noteFull(done)
+		return
+	}
+	r.failures.needsOperator = true
+	r.report(Event{Kind: report.DiskFailed, Text: fmt.Sprintf("the disk in slot %d failed to %s: the VM is paused; fix the disk, then use 'resume' to retry, or 'report' to pass the error to the guest",
+		q.Device, (&operation{DiskRequest: q}).what())})
+}
+
+// noteError tells the operator of an error that the guest gets, once in a while: a broken
+// disk fails a lot.
 func (r *primary) noteError(done event.DiskDone) {
 	if done.Status != event.DiskIOError {
 		return
@@ -116,10 +130,14 @@ func (r *leader) fault(slot event.DeviceID) string {
 type SlotTrouble struct {
 	Slot int
 	Text string
+	Full bool // the machine is paused until its host has space for the disk
 }
 
-// DiskTrouble says what failed on a disk within the last minute, or which disk hangs; empty if all is well.
+// DiskTrouble says what failed on a disk within the last minute, or which disk hangs or is full; empty if all is well.
 func (r *Replica) DiskTrouble() SlotTrouble {
+	if t := r.primary().failures.room.trouble; t.Full {
+		return t
+	}
 	for slot, t := range r.primary().failures.told {
 		if t.text != "" && r.now < t.last+troubleTime {
 			return SlotTrouble{Slot: slot, Text: t.text}
@@ -168,8 +186,8 @@ func (r *primary) again(b brokenRequest) {
 // Paused says why the machine stands still for the operator or for a disk; empty if it doesn't.
 func (r *Replica) Paused() string {
 	f := &r.primary().failures
-	if !f.stopped || len(f.broken) == 0 {
-		return r.primary().diskWaits.paused
+	if !f.needsOperator || len(f.broken) == 0 {
+		return cmp.Or(f.room.trouble.Text, r.primary().diskWaits.paused)
 	}
 	return fmt.Sprintf("the disk in slot %d failed: fix it, then use 'resume' or 'report'", f.broken[0].Device)
 }
@@ -216,6 +234,23 @@ func (r *Replica) takeBroken() (*primary, []brokenRequest, error) {
 		return nil, nil, refused("no disk has failed: the VM is not paused")
 	}
 	broken := p.failures.broken
-	p.failures.broken, p.failures.stopped = nil, false
+	p.unpause()
 	return p, broken, nil
+}
+
+// refusal is the answer to an operation that needs a machine that runs.
+func (f *failures) refusal() error {
+	if !f.needsOperator {
+		return refused("the VM is paused because there is no space for a disk: free some first")
+	}
+	return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
+}
+
+// unpause forgets what the machine has stopped for.
+func (r *primary) unpause() {
+	f := &r.failures
+	f.broken, f.stopped, f.needsOperator, f.room = nil, false, false, roomWait{}
+	if r.diskWaits.paused == "" {
+		r.pace.held = 0
+	}
 }

@@ -112,7 +112,7 @@ func (r *Replica) MoveDisk(slot event.DeviceID, source string) error {
 	case p.op.Under:
 		return refused("%s is in progress: try again when it has finished", p.op.Name)
 	case p.failures.stopped:
-		return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
+		return p.failures.refusal()
 	}
 	p.mover.moving = moving{Move: Move{Phase: report.Opening, Slot: slot, Source: source, Size: d.Capacity},
 		converts: d.Disk.Own() || world.IsReplicated(source), opening: p.w.Site.Insert(source, p.ft.Status().Epoch)}

@@ -188,6 +188,9 @@ func (r *primary) work() (next ft.Time) {
 		return r.now
 	case still || r.ft.Wait() != "":
 		return min(due, r.ft.Deadline()) // an acknowledgement wakes it
+	case r.awaitsRoom():
+		r.display.drawScreen()
+		return min(due, r.ft.Deadline(), r.display.viewing.drawDue(), r.handleDamage(), r.failures.room.due())
 	case r.failures.stopped: // until the operator has seen to a disk
 		r.display.drawScreen()
 		return min(due, r.ft.Deadline(), r.display.viewing.drawDue())
@@ -214,7 +217,7 @@ func (r *primary) work() (next ft.Time) {
 		r.holdVariables()
 	}
 	r.offload()
-	return min(due, r.verifier.verifyDisks(), r.handleDamage(), r.nextTurn(), r.plan().Until)
+	return min(due, r.verifier.verifyDisks(), r.handleDamage(), r.nextTurn(), r.plan().Until, r.failures.room.due())
 }
 
 // offload tells the world whether to keep its system calls away from the guest's thread.

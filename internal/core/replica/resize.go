@@ -48,7 +48,7 @@ func (r *Replica) ResizeDisk(slot event.DeviceID, size uint64) error {
 	case p.ft.Cloning():
 		return refused("a new backup's disk is being resynchronized with this one: try again when that has finished")
 	case p.failures.stopped:
-		return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
+		return p.failures.refusal()
 	}
 	p.grow(slot, size)
 	p.op = Operation{Name: ResizeOperation, Under: true, deadline: p.now + resizeTime, slot: slot, size: size}

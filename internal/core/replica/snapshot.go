@@ -82,7 +82,7 @@ func (r *Replica) TakeSnapshot(number uint64) error {
 	case p.mover.moving.Phase != report.NotMoving:
 		return refused("the disk in slot %d is being moved: try again when the move has finished", p.mover.moving.Slot)
 	case p.failures.stopped:
-		return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
+		return p.failures.refusal()
 	}
 	p.control(event.Snapshot, number)
 	if alone {

@@ -178,7 +178,7 @@ func TestFailingDiskFailsOver(t *testing.T) {
 	}, managed)
 }
 
-// When both disks fill up, the guest gets errors and goes on, whichever disk is full first.
+// When both disks fill up, the VM waits on its primary until there is space, whichever disk is full first.
 func TestBothDisksFill(t *testing.T) {
 	for _, later := range []world.Time{0, ms, 100 * ms} {
 		eachSeed(t, ownDisks(t, event.ReplicatedDisk), func(p *pair) {
@@ -187,10 +187,12 @@ func TestBothDisksFill(t *testing.T) {
 			p.b.site.Own.Full = true
 			p.w.Run(later)
 			p.a.site.Own.Full = true
-			p.await("an error for the guest", 20*sim.Second, func() bool { return p.a.saw(report.DiskFailed, "passed to the guest") })
+			p.await("the pause", 20*sim.Second, func() bool { return p.a.DiskTrouble().Full || p.a.Err() != nil })
 			if p.a.Err() != nil {
 				p.t.Errorf("the primary has left the VM to a backup that can't write\n%s", p.describe())
 			}
+			p.a.site.Own.Full = false
+			p.continuesUnharmed(p.a)
 		}, managed)
 	}
 }

@@ -156,6 +156,7 @@ func (r *primary) complete(done event.DiskDone) {
 	if len(r.resyncer.resyncing.disks) > 0 || done.Status != event.DiskOK {
 		r.examine(done)
 	}
+	done.Full = false
 	r.tracked[done.Device].completed(done)
 	r.gate.read(&done)
 	r.wake(true)

@@ -129,6 +129,7 @@ type Status struct {
 
 	DiskTrouble string `json:"disk_trouble,omitempty"` // the error of a disk, for a minute after the last one
 	TroubleSlot int    `json:"trouble_slot,omitempty"` // that disk's slot plus one
+	DiskFull    bool   `json:"disk_full,omitempty"`    // the VM is paused until there is space for that disk
 
 	Snapshot *Snapshot `json:"snapshot,omitempty"` // the newest that this copy takes, or took
 

@@ -89,6 +89,7 @@ type op struct {
 	data    []byte // of a read
 	changes uint64 // what a flush covers
 	durable bool   // a write is, when it is acknowledged
+	full    bool   // the server has no space for a change
 }
 
 // tries numbers the connections of this process, for wire.Name: an epoch
@@ -272,7 +273,7 @@ func (d *Disk) finish(o *op, status event.DiskStatus) {
 	if i := slices.Index(d.begun, o); i >= 0 {
 		d.begun = slices.Delete(d.begun, i, i+1)
 	}
-	done := event.DiskDone{Device: o.req.Device, ID: o.req.ID, Status: status}
+	done := event.DiskDone{Device: o.req.Device, ID: o.req.ID, Status: status, Full: o.full}
 	switch {
 	case status != event.DiskOK:
 	case o.req.Op == event.DiskGrow:
@@ -493,6 +494,7 @@ func (d *Disk) answered(o *op, rep wire.Reply) {
 	woken := false
 	if rep.Error != 0 {
 		d.fault = fmt.Sprintf("%s says: %v", d.target.address, syscall.Errno(rep.Error)) // they are Linux's
+		o.full = rep.Error == wire.ENOSPC && o.req.Changes()
 	}
 	if o.at += o.part; rep.Error == 0 && o.at < o.req.Length && o.req.Op != event.DiskFlush {
 		d.unsent = append(d.unsent, o)

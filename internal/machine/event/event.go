@@ -138,6 +138,7 @@ type DiskDone struct {
 	ID             uint64 // of the DiskRequest
 	Status         DiskStatus
 	FromDisk       bool
+	Full           bool   // the error is a lack of space, so a later try may succeed; no machine or log sees this
 	Offset, Length uint64 // in bytes, only with FromDisk
 	Data           []byte // of a read, Length bytes of the DiskRequest
 }

@@ -41,6 +41,8 @@ type File struct {
 
 	sums *sums // of a Tracked disk, or nil
 
+	roomyUntil atomic.Int64 // see checkRoom
+
 	mu      sync.Mutex
 	syncErr error // the first failure of Sync, which stays
 }
@@ -268,6 +270,9 @@ func (f *File) WriteAt(b []byte, off uint64) error {
 	if err := f.check(off, uint64(len(b)), true); err != nil {
 		return err
 	}
+	if err := f.checkRoom(off, uint64(len(b))); err != nil {
+		return err
+	}
 	if err := f.noteHead(b, off); err != nil {
 		return err
 	}
@@ -299,7 +304,7 @@ func (f *File) Sync() error {
 // synced takes the outcome of any fsync of the file, with f.mu held, and returns the first failure.
 func (f *File) synced(err error) error {
 	if f.syncErr == nil && err != nil {
-		f.syncErr = err
+		f.syncErr = fmt.Errorf("%w: %w", errUnflushed, err)
 		dropCache(f.f)
 	}
 	return f.syncErr
@@ -327,6 +332,7 @@ func (f *File) Zero(off, n uint64, hole bool) error {
 	if err := f.check(off, n, true); err != nil || n == 0 {
 		return err
 	}
+	hole = hole || f.checkRoom(off, n) != nil // zeros are not worth the last space
 	if err := f.change(off, n, func() error { return errors.Join(f.zero(off, n, hole), f.sums.forget(off, n)) }); err != nil {
 		return err
 	}
@@ -362,6 +368,9 @@ var zeros [1 << 20]byte
 func (f *File) writeZeros(off, n uint64) error {
 	for n > 0 {
 		part := min(n, uint64(len(zeros)))
+		if err := f.checkRoom(off, part); err != nil {
+			return err
+		}
 		if _, err := f.data.WriteAt(zeros[:part], int64(off)); err != nil {
 			return err
 		}

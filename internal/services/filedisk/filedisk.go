@@ -194,8 +194,8 @@ func (d *Disk) end(done event.DiskDone) {
 func (d *Disk) run(r task) (done event.DiskDone, err error) {
 	done = event.DiskDone{Device: r.Device, ID: r.ID}
 	if d.intents != nil && r.Changes() {
-		if err := d.admit(r.DiskRequest); err != nil {
-			done.Status = event.DiskIOError
+		if err := d.intents.await(r.DiskRequest); err != nil {
+			done.Status, done.Full = event.DiskIOError, IsFull(err)
 			return done, err
 		}
 	}
@@ -223,7 +223,7 @@ func (d *Disk) run(r task) (done event.DiskDone, err error) {
 	if r.sync && err == nil {
 		err = d.file.Sync()
 	}
-	done.Status = status(err)
+	done.Status, done.Full = status(err), IsFull(err)
 	return done, err
 }
 

@@ -6,12 +6,9 @@ import (
 	"errors"
 	"fmt"
 
-	"golang.org/x/sys/unix"
-
 	"tandem/internal/base/sparse"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/changes"
-	"tandem/internal/machine/event"
 )
 
 // Tracked is a Disk that keeps a write-intent bitmap beside its file. It implements
@@ -28,29 +25,6 @@ func OpenTracked(path string, wake func()) (Tracked, error) {
 		return Tracked{}, errors.Join(fmt.Errorf("disk %s: %w", path, err), d.Close())
 	}
 	return Tracked{d}, nil
-}
-
-// KeepFree is how many bytes of its file system a Tracked disk never takes. The cluster's etcd is
-// usually there too, and it exits when it cannot write.
-const KeepFree = 128 << 20
-
-// admit returns when a change of a Tracked disk may be made.
-func (d *Disk) admit(r event.DiskRequest) error {
-	if r.Op == event.DiskWrite && d.file.wouldTake(KeepFree, r.Offset, uint64(len(r.Data))) {
-		return fmt.Errorf("write %s: %w (the last %d MiB are reserved for the cluster's own files)", d.path, unix.ENOSPC, KeepFree>>20)
-	}
-	return d.intents.await(r)
-}
-
-// wouldTake reports whether a write would fill a hole while no more than the last bytes of the file
-// system are free.
-func (f *File) wouldTake(last, off, n uint64) bool {
-	var fsys unix.Statfs_t
-	if unix.Fstatfs(int(f.f.Fd()), &fsys) != nil || fsys.Blocks == 0 || fsys.Bavail*uint64(fsys.Bsize) >= last+n {
-		return false
-	}
-	hole, err := f.f.Seek(int64(off), unix.SEEK_HOLE)
-	return err == nil && uint64(hole) < off+n
 }
 
 // Closed reports whether Close was called.

@@ -3,7 +3,6 @@
 package filedisk
 
 import (
-	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -136,28 +135,6 @@ func TestIntentsDistrusted(t *testing.T) {
 				t.Errorf("pairings %v", f.Pairings())
 			}
 		})
-	}
-}
-
-// On a file system that is nearly full, only writes that need new space are refused.
-func TestWouldTake(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "disk.raw")
-	if err := errors.Join(os.WriteFile(path, bytes.Repeat([]byte{1}, 1<<20), 0o600), os.Truncate(path, 8<<20)); err != nil {
-		t.Fatal(err)
-	}
-	f, err := OpenFile(path, Options{Raw: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = f.Close() }()
-	const moreThanIsFree = 1 << 60
-	for _, c := range []struct {
-		last, off uint64
-		want      bool
-	}{{moreThanIsFree, 0, false}, {moreThanIsFree, 1<<20 - 512, true}, {moreThanIsFree, 4 << 20, true}, {0, 4 << 20, false}} {
-		if got := f.wouldTake(c.last, c.off, 4096); got != c.want {
-			t.Errorf("a write at %d with %d bytes to keep free: refused is %v", c.off, c.last, got)
-		}
 	}
 }
 

@@ -306,7 +306,7 @@ func (c *conn) complain(j job, err error) {
 	defer x.mu.Unlock()
 	if now := time.Now(); now.Sub(x.toldFull) > fullTime {
 		x.toldFull = now
-		c.log.Error("the export's file system is full, and its VM gets I/O errors: free some space there", "error", err)
+		c.log.Error("the export's file system is full, and its VM has to wait: free some space there", "error", err)
 	}
 }
 
@@ -357,7 +357,7 @@ func errorCode(err error) uint32 {
 	switch {
 	case err == nil:
 		return 0
-	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT), errors.Is(err, unix.EFBIG):
+	case filedisk.IsFull(err):
 		return wire.ENOSPC
 	case errors.Is(err, unix.EPERM):
 		return wire.EPERM

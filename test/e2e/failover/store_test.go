@@ -7,11 +7,14 @@ package failover
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
 	"tandem/test/lab"
 )
 
@@ -20,7 +23,7 @@ const stall = 5 * time.Second
 
 // The store stalls, disappears and is full, and each time the primary is killed meanwhile.
 // The backup goes on when it has the disk, with every acknowledged write, on the client's
-// one connection; a full disk is the guest's to deal with, and can be fenced still.
+// one connection; a full disk pauses the VM until it has space, and can be fenced still.
 func TestStoreTrouble(t *testing.T) {
 	t.Parallel()
 	img := lab.Guest(t)
@@ -75,15 +78,27 @@ func TestStoreTrouble(t *testing.T) {
 	}
 
 	fill := l.Console(v.Primary.Node, "web")
-	fill.Ask("dd if=/dev/urandom of=/dev/vdb bs=1M count=100 oflag=direct 2>&1 | grep -c error; echo full=$((40+2))", "full=42")
+	fill.TypeLine("dd if=/dev/urandom of=/dev/vdb bs=1M count=30 oflag=direct; filled=$?")
+	paused := func(epoch uint64) {
+		t.Helper()
+		l.Until("the pause", 3*time.Minute, func() bool {
+			v = l.VM("n1", "web")
+			return v.Epoch >= epoch && len(v.Backups()) > 0 && v.Backups()[0].State == cluster.Protected.String() &&
+				slices.ContainsFunc(v.Conditions, func(c client.Condition) bool { return c.Kind == condition.DiskFull })
+		})
+	}
+	paused(v.Epoch)
 	_ = fill.Cmd.Process.Kill()
 	w.Gap()
 	_ = syscall.Kill(l.PID(v.Primary.Node, "web"), syscall.SIGKILL)
-	v = protected(v.Epoch + 1)
+	paused(v.Epoch + 1)
+	if err := syscall.Mount("tmpfs", small, "tmpfs", syscall.MS_REMOUNT, "size=64m"); err != nil {
+		t.Fatal(err)
+	}
+	v = protected(v.Epoch)
 	t.Logf("a disk is full and the primary is killed: the client waited %v, epoch %d", w.Gap().Round(time.Millisecond), v.Epoch)
 	after := l.Console(v.Primary.Node, "web")
-	after.Ask("dd if=/dev/urandom of=/dev/vdb bs=1M seek=50 count=1 oflag=direct; echo writes=$?", "writes=1")
-	after.Ask("dd if=/dev/vdb of=/dev/null bs=1M count=1 iflag=direct; echo reads=$?", "reads=0")
+	after.Ask("echo writes=$filled", "writes=0")
 	_ = after.Cmd.Process.Kill()
 
 	acked, err := w.End()

@@ -235,7 +235,7 @@ func (tb *Table) ExpectPowerOff(r Replica) {
 // ReportOf returns what a copy says of itself, which is hostile input.
 func ReportOf(s control.Status) registry.Copy {
 	c := registry.Copy{State: s.State, Program: s.Program, Machine: s.Machine, GuestFrozen: s.GuestFrozen}
-	c.Trouble, c.TroubleSlot = fmt.Sprintf("%.300s", s.DiskTrouble), s.TroubleSlot
+	c.Trouble, c.TroubleSlot, c.DiskFull = fmt.Sprintf("%.300s", s.DiskTrouble), s.TroubleSlot, s.DiskFull
 	c.Crash = fmt.Sprintf("%.100s", CrashOf(s).Down)
 	c.PowerOns = s.PowerOns
 	return c
@@ -384,6 +384,9 @@ func (tb *Table) SaveEvents(ctx context.Context, c *etcd.Client) {
 		f, err := host.OpenPlain(p.file("events.jsonl"))
 		if err != nil {
 			continue
+		}
+		if st, err := f.Stat(); err == nil && st.Size() < p.offset { // the replica has dropped its older events
+			p.offset = 0
 		}
 		_, _ = f.Seek(p.offset, 0)
 		in := bufio.NewReader(io.LimitReader(f, maxEvents))

@@ -163,7 +163,7 @@ func take(r *replica.Replica) control.Status {
 	s.MoreBackups, s.Laggard = r.HasRoom(), laggardOf(r)
 	s.Memory, s.MemoryGiven = r.Memory()
 	if t := r.DiskTrouble(); t.Text != "" {
-		s.DiskTrouble, s.TroubleSlot = t.Text, t.Slot+1
+		s.DiskTrouble, s.TroubleSlot, s.DiskFull = t.Text, t.Slot+1, t.Full
 	}
 	s.Machine = r.MachineVersion()
 	s.PowerOns = r.PowerOns()
