@@ -118,7 +118,7 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	fs.StringVar(&f.tls, "tls", "", "directory with ca.pem, replica.pem and replica.key")
 	fs.StringVar(&f.arbiter, "arbiter", "", "arbiter that prevents split brain: a directory on shared storage, or etcd:FILE with a file that tandem node maintains")
 	fs.StringVar(&f.etcdKey, "etcd-key", "", "path of this VM's own certificate and key for etcd, without .pem and .key; default: those that etcd:FILE names")
-	fs.StringVar(&f.console, "console", "", "file to append the console output to")
+	fs.StringVar(&f.console, "console", "", "file to append the console output to; at 8 MiB its older half is dropped")
 	fs.StringVar(&f.events, "events", "", "file to append events to, one JSON object per line")
 	fs.StringVar(&f.control, "control", "", "path of the control socket")
 	fs.StringVar(&f.owner, "owner", "", "unique token, never used before, that identifies this process in its claims; default: a random token")

@@ -338,11 +338,14 @@ func printable(r rune) rune {
 	return -1
 }
 
+// maxConsoleLog is the most bytes that the log of a console has.
+const maxConsoleLog = 8 << 20
+
 func (c *running) openConsole() (io.Writer, error) {
 	if c.Console == "" {
 		return io.Discard, nil
 	}
-	file, err := os.OpenFile(c.Console, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	file, err := host.OpenLogFile(c.Console, 0o600, maxConsoleLog, maxConsoleLog/2)
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/state"
+	"tandem/internal/services/filedisk"
 )
 
 // recordWithin is how long an entry may be kept before it is in the file: a process that
@@ -119,6 +120,9 @@ type wholeWrites struct {
 }
 
 func (w *wholeWrites) Write(b []byte) (int, error) {
+	if err := filedisk.CheckGrowth(w.file, uint64(len(b))); err != nil {
+		return 0, err
+	}
 	n, err := w.file.Write(b)
 	if err != nil && n > 0 && w.file.Truncate(w.size) == nil {
 		if _, back := w.file.Seek(w.size, io.SeekStart); back == nil {

@@ -97,6 +97,9 @@ func (z *Frozen) save(block uint64) error {
 		return err
 	}
 	if !IsZero(b) { // what was not written reads as zeros
+		if err := CheckGrowth(z.old, uint64(len(b))); err != nil {
+			return err
+		}
 		if _, err := z.old.WriteAt(b, int64(off)); err != nil {
 			return err
 		}

@@ -14,18 +14,24 @@ import (
 	"tandem/internal/host/control"
 )
 
+// A guest causes events too, as when it crashes. The daemon reads the file from its start when it has become shorter, so little is kept.
+const (
+	maxLog  = 4 << 20
+	keptLog = 16 << 10
+)
+
 // Log appends events to a file, behind the replica that reports them.
 type Log struct {
-	f *os.File
+	f *host.LogFile // nil for standard error
 	w *host.Behind
 }
 
 // OpenLog opens the file of events; without a path they go to standard error.
 func OpenLog(path string) (*Log, error) {
 	if path == "" {
-		return &Log{os.Stderr, host.NewBehind(os.Stderr)}, nil
+		return &Log{nil, host.NewBehind(os.Stderr)}, nil
 	}
-	f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	f, err := host.OpenLogFile(path, 0o644, maxLog, keptLog)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +55,7 @@ func name(s ft.State) string {
 // Close writes what is queued and closes the file.
 func (l *Log) Close() error {
 	err := l.w.Close()
-	if l.f == os.Stderr {
+	if l.f == nil {
 		return err
 	}
 	return errors.Join(err, l.f.Close())
