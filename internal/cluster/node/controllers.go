@@ -97,6 +97,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "restores", Wakes: judged, Every: rarely, Pass: cs.viewing(n.rewinder.KeepVerifying)},
 		{Name: "deleted snapshots", Wakes: on(&n.local.Kicks), Every: rarely, Pass: cs.trying(n.catalog.SweepSnapshots)},
 		{Name: "snapshot copies", Every: snapshots.ScanEvery, Pass: cs.trying(n.transfer.NewCopier())},
+		{Name: "snapshot checksums", Every: snapshots.SealEvery, Pass: cs.trying(n.transfer.SealOld)},
 		{Name: "evacuation", Every: snapshots.ScanEvery, Pass: cs.trying(n.storage.NewEvacuator())},
 	}) {
 		c.Pass = cs.onServer(c.Pass)

@@ -63,7 +63,7 @@ func (j *Job) Patch(ctx context.Context, differ []history.Extent) (snapshot.Head
 			err = errors.Join(err, finishDisk(path, r.Disks[d.slot]))
 		}
 	}
-	h, unfinished := j.finishSnapshot(r, nil)
+	h, unfinished := j.finishSnapshot(ctx, r, nil)
 	return h, r, cmp.Or(err, unfinished, j.savePatch(differ, j.changed.List()))
 }
 

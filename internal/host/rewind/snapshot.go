@@ -84,11 +84,11 @@ func (j *Job) Snapshot(ctx context.Context) (snapshot.Header, Result, error) {
 	if err != nil {
 		return snapshot.Header{}, r, err
 	}
-	h, err := j.finishSnapshot(r, j.disks)
+	h, err := j.finishSnapshot(ctx, r, j.disks)
 	return h, r, err
 }
 
-func (j *Job) finishSnapshot(r Result, disks []*baseDisk) (h snapshot.Header, err error) {
+func (j *Job) finishSnapshot(ctx context.Context, r Result, disks []*baseDisk) (h snapshot.Header, err error) {
 	sizes := map[int]uint64{}
 	for _, d := range disks {
 		if size := r.Disks[d.slot]; size > 0 {
@@ -105,7 +105,7 @@ func (j *Job) finishSnapshot(r Result, disks []*baseDisk) (h snapshot.Header, er
 	if err != nil {
 		return h, err
 	}
-	return snapshot.Unpacked(j.Dir, j.OutputFile(), sizes)
+	return snapshot.Unpacked(ctx, j.Dir, j.OutputFile(), sizes)
 }
 
 func finishDisk(path string, size uint64) error {

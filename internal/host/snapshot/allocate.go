@@ -14,7 +14,8 @@ import (
 // the source cannot tell its data from its holes.
 func SpaceFor(from Source) uint64 {
 	data, err := dataOf(from)
-	if _, file := from.(plain); err != nil || !file && data.bytes() == from.Size() {
+	_, file := from.(plain)
+	if _, ofSnapshot := from.(checked); err != nil || !file && !ofSnapshot && data.bytes() == from.Size() {
 		return 0
 	}
 	return data.bytes()

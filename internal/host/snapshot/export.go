@@ -17,7 +17,6 @@ import (
 	"strconv"
 
 	"tandem/client"
-	"tandem/internal/machine/event"
 )
 
 // Memory says in which form a stream carries the machine's state and memory.
@@ -43,10 +42,13 @@ func OpenExport(ctx context.Context, dir, name string, memory Memory) (*Export, 
 	if !IsName(name) {
 		return nil, fmt.Errorf("%w %.80q", ErrMissing, name)
 	}
-	e, path := &Export{Header: Header{Snapshot: name}}, filepath.Join(dir, name)
-	err := e.addDisks(path)
+	e := &Export{Header: Header{Snapshot: name}}
+	s, err := openStored(filepath.Join(dir, name))
+	if err == nil {
+		err = e.addDisks(s)
+	}
 	if err == nil { // Delete removes the machine first: if it is still there, no disk was missed.
-		err = e.addMachine(ctx, path, memory)
+		err = e.addMachine(ctx, s, memory)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%w %s in %s", ErrMissing, name, dir)
@@ -71,9 +73,9 @@ func ExportDisks(paths []string) (*Export, error) {
 	return e, nil
 }
 
-func (e *Export) addDisks(path string) error {
+func (e *Export) addDisks(s stored) error {
 	for slot := range maxDisks {
-		disk, err := OpenDisk(path, event.DeviceID(slot))
+		disk, err := s.open(slot)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -87,8 +89,11 @@ func (e *Export) addDisks(path string) error {
 	return nil
 }
 
-func (e *Export) addMachine(ctx context.Context, path string, memory Memory) error {
-	packed, err := openPlain(path+machineSuffix, nil)
+func (e *Export) addMachine(ctx context.Context, s stored, memory Memory) error {
+	if memory == NoMemory {
+		s.sums = nil // damaged memory must not cost the disks
+	}
+	packed, err := s.open(machineSlot)
 	switch {
 	case err != nil:
 		return err
@@ -102,7 +107,7 @@ func (e *Export) addMachine(ctx context.Context, path string, memory Memory) err
 	// defeat deduplication. Its length is only known by decompressing it once.
 	e.open = append(e.open, packed)
 	unpack := func(w io.Writer) (int64, error) {
-		zip, err := newDecoder(io.NewSectionReader(packed.(plain).f, 0, int64(packed.Size())))
+		zip, err := newDecoder(packed)
 		if err != nil {
 			return 0, err
 		}

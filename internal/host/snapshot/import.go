@@ -5,6 +5,7 @@ package snapshot
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
@@ -12,6 +13,8 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -128,10 +131,11 @@ func (in *Import) Unpack(dir string, reserve Reserve, wanted func(File) bool) er
 			return err
 		}
 	}
+	all := sums{}
 	for _, f := range in.Header.Files {
 		var err error
 		if wanted(f) {
-			err = in.unpackFile(dir, f, reserve)
+			err = in.unpackFile(dir, f, reserve, all)
 		} else {
 			err = in.readRecords(f, func([]byte, uint64) error { return nil })
 		}
@@ -145,10 +149,13 @@ func (in *Import) Unpack(dir string, reserve Reserve, wanted func(File) bool) er
 	case !errors.Is(err, io.EOF):
 		return err
 	}
-	return nil
+	if _, isSnapshot := all[machineSlot]; !isSnapshot {
+		return nil
+	}
+	return atomicfile.Write(filepath.Join(dir, sumsFile), 0o600, all.encode())
 }
 
-func (in *Import) unpackFile(dir string, f File, reserve Reserve) error {
+func (in *Import) unpackFile(dir string, f File, reserve Reserve, all sums) error {
 	name := f.Name
 	if name == machineFile {
 		name = packedFile
@@ -158,10 +165,11 @@ func (in *Import) unpackFile(dir string, f File, reserve Reserve) error {
 		return err
 	}
 	defer file.Close()
-	write := func(b []byte, off uint64) error { _, err := file.WriteAt(b, int64(off)); return err }
-	finish := func() error { return file.Truncate(int64(f.Size)) }
+	var sum summer
+	write := func(b []byte, off uint64) error { sum.add(b, off); _, err := file.WriteAt(b, int64(off)); return err }
+	finish := func() error { sum.add(nil, f.Size); return file.Truncate(int64(f.Size)) }
 	if f.Name == machineFile && f.Size > 0 {
-		zip, err := zstd.NewWriter(file, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+		zip, err := zstd.NewWriter(io.MultiWriter(file, &sum), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 		if err != nil {
 			return err
 		}
@@ -180,7 +188,11 @@ func (in *Import) unpackFile(dir string, f File, reserve Reserve) error {
 	if err := errors.Join(finish(), file.Sync()); err != nil {
 		return err
 	}
-	if _, isDisk := slotOf(f.Name); isDisk {
+	if name == packedFile {
+		all[machineSlot] = sum.result()
+	}
+	if slot, isDisk := slotOf(f.Name); isDisk {
+		all[slot] = sum.result()
 		return filedisk.KeepRaw(file.Name())
 	}
 	return nil
@@ -243,14 +255,24 @@ func HeaderOf(disks map[int]uint64) Header {
 
 // Unpacked makes a directory look as if Unpack had written it, and returns what HeaderOf does. The directory has the
 // disks, and the compressed machine in a file.
-func Unpacked(dir, machine string, disks map[int]uint64) (Header, error) {
+func Unpacked(ctx context.Context, dir, machine string, disks map[int]uint64) (Header, error) {
 	h := HeaderOf(disks)
 	for _, f := range h.Files {
 		if err := f.check(); err != nil {
 			return h, err
 		}
 	}
-	return h, os.Rename(machine, filepath.Join(dir, packedFile))
+	all, err := measure(ctx, func(slot int) string {
+		if slot == machineSlot {
+			return machine
+		}
+		return UnpackedDisk(dir, slot)
+	})
+	if err != nil {
+		return h, err
+	}
+	maps.DeleteFunc(all, func(slot int, _ fileSums) bool { return slot != machineSlot && disks[slot] == 0 })
+	return h, errors.Join(os.Rename(machine, filepath.Join(dir, packedFile)), atomicfile.Write(filepath.Join(dir, sumsFile), 0o600, all.encode()))
 }
 
 // Install moves the snapshot that Unpack wrote to the directory from into the directory dir, on
@@ -262,6 +284,9 @@ func (in *Import) Install(from, dir string) (err error) {
 	}
 	for slot := range in.Header.Disks() {
 		err = errors.Join(err, os.Rename(filepath.Join(from, diskPrefix+strconv.Itoa(slot)), path+diskSuffix+strconv.Itoa(slot)))
+	}
+	if moved := os.Rename(filepath.Join(from, sumsFile), path+sumsSuffix); !errors.Is(moved, fs.ErrNotExist) { // an earlier release may have unpacked it
+		err = errors.Join(err, moved)
 	}
 	if err = errors.Join(err, atomicfile.SyncDir(dir)); err == nil {
 		err = errors.Join(os.Rename(filepath.Join(from, packedFile), path+machineSuffix), atomicfile.SyncDir(dir))

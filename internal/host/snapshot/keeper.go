@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -38,14 +39,15 @@ type Keeper struct {
 	err     error
 	stop    context.CancelFunc // of what is under way, with the first error
 	ctx     context.Context
-	files   []string // that will have their names in the end: disks, then the machine
+	files   []string // that will have their names in the end: disks, the checksums, then the machine
+	sums    sums     // of the files that are written
 }
 
 // Keep begins to write the snapshot with a number into a folder, in which nobody else
 // writes one. address names a shared disk. wake is called as the backlog becomes less, and
 // at the end.
 func Keep(dir string, number uint64, address func(event.DeviceID) string, wake func()) *Keeper {
-	k := &Keeper{dir: dir, name: Name(number), address: address, wake: wake, clean: make(chan struct{})}
+	k := &Keeper{dir: dir, name: Name(number), address: address, wake: wake, clean: make(chan struct{}), sums: sums{}}
 	k.meter = newMeter(dir, k.name)
 	k.changed = sync.NewCond(&k.mu)
 	k.ctx, k.stop = context.WithCancel(context.Background())
@@ -64,12 +66,15 @@ func (k *Keeper) run() {
 	}
 	close(k.clean)
 	machine := filepath.Join(k.dir, k.name+machineSuffix)
-	err := k.make(machine, k.writeMachine)
+	err := k.make(machineSlot, k.writeMachine)
 	if err != nil {
 		k.fail(err) // no disk is begun from here on
 	}
 	k.disks.Wait()
 	k.meter.remove()
+	if err == nil {
+		err = k.writeSums()
+	}
 	if err == nil {
 		err = k.finish(machine)
 	}
@@ -101,8 +106,35 @@ func (k *Keeper) finish(machine string) error {
 	return nil
 }
 
-// make has a file written that has no name yet.
-func (k *Keeper) make(path string, write func(f *os.File) error) error {
+// make has the file of a slot written, and notes its checksums.
+func (k *Keeper) make(slot int, write func(*os.File, *summer) error) error {
+	var sum summer
+	if err := writePart(stored{path: filepath.Join(k.dir, k.name)}.file(slot), func(f *os.File) error { return write(f, &sum) }); err != nil {
+		return err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.sums[slot] = sum.result()
+	return nil
+}
+
+// makeDisk is make for a copy of a disk.
+func (k *Keeper) makeDisk(ctx context.Context, slot event.DeviceID, from Source) error {
+	return k.make(int(slot), func(f *os.File, sum *summer) error { return copyDisk(ctx, f, from, k.meter, sum) })
+}
+
+// writeSums is called when all other files are written.
+func (k *Keeper) writeSums() error {
+	path := filepath.Join(k.dir, k.name+sumsSuffix)
+	k.files = append(k.files, path)
+	return writePart(path, func(f *os.File) error {
+		_, err := f.Write(k.sums.encode())
+		return errors.Join(err, f.Sync())
+	})
+}
+
+// writePart has a file written that has no name yet.
+func writePart(path string, write func(f *os.File) error) error {
 	f, err := os.OpenFile(path+partSuffix, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -110,8 +142,8 @@ func (k *Keeper) make(path string, write func(f *os.File) error) error {
 	return errors.Join(write(f), f.Close())
 }
 
-func (k *Keeper) writeMachine(f *os.File) error {
-	zip, err := zstd.NewWriter(f, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+func (k *Keeper) writeMachine(f *os.File, sum *summer) error {
+	zip, err := zstd.NewWriter(io.MultiWriter(f, sum), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return err
 	}
@@ -180,7 +212,7 @@ func (k *Keeper) Disk(slot event.DeviceID, disk world.Disk, id uint64) {
 		<-k.clean
 		from, err := k.open(slot, disk, id)
 		if err == nil {
-			err = k.make(path, func(f *os.File) error { return copyDisk(k.ctx, f, from, k.meter) })
+			err = k.makeDisk(k.ctx, slot, from)
 			from.Close()
 		}
 		if err != nil {

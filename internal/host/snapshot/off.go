@@ -17,10 +17,9 @@ var ErrOff = errors.New("it was taken while the VM was off, so it has disks but 
 // KeepDisks makes a snapshot of a VM that is off, in its folder: the machine's file has nothing in it. Open opens
 // what a disk holds; last is asked whether all is as it was, before the snapshot counts.
 func KeepDisks(ctx context.Context, dir string, number uint64, slots []event.DeviceID, open func(event.DeviceID) (Source, error), last func() error) (err error) {
-	k := &Keeper{dir: dir, name: Name(number)}
+	k := &Keeper{dir: dir, name: Name(number), meter: newMeter(dir, Name(number)), sums: sums{}}
 	machine := filepath.Join(dir, k.name+machineSuffix)
-	progress := newMeter(dir, k.name)
-	defer progress.remove()
+	defer k.meter.remove()
 	defer func() {
 		if err != nil {
 			for _, path := range append(k.files, machine) {
@@ -35,13 +34,16 @@ func KeepDisks(ctx context.Context, dir string, number uint64, slots []event.Dev
 		}
 		path := diskPath(filepath.Join(dir, k.name), slot)
 		k.files = append(k.files, path)
-		err = k.make(path, func(f *os.File) error { return copyDisk(ctx, f, from, progress) })
+		err = k.makeDisk(ctx, slot, from)
 		from.Close()
 		if err != nil {
 			return err
 		}
 	}
-	if err := k.make(machine, (*os.File).Sync); err != nil {
+	if err := k.make(machineSlot, func(f *os.File, _ *summer) error { return f.Sync() }); err != nil {
+		return err
+	}
+	if err := k.writeSums(); err != nil {
 		return err
 	}
 	if err := last(); err != nil {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"time"
 
 	"tandem/internal/base/sparse"
@@ -55,7 +54,11 @@ func (p plain) NextData(off uint64) (start, end uint64, err error) {
 
 // OpenDisk opens what the disk in a slot held in the snapshot at a path.
 func OpenDisk(path string, slot event.DeviceID) (Source, error) {
-	return openPlain(diskPath(strings.TrimSuffix(path, machineSuffix), slot), nil)
+	s, err := openStored(path)
+	if err != nil {
+		return nil, err
+	}
+	return s.open(int(slot))
 }
 
 // OpenImage opens the disk of an image, which no guest may write to meanwhile.

@@ -2,8 +2,9 @@
 
 // Package snapshot keeps snapshots of a VM in a folder of its own:
 //
-//	20261217-174512.123.machine   the machine at a step (machine.Save), compressed with Zstandard; empty if the VM was off
-//	20261217-174512.123.disk0     what its disk in slot 0 held at the same step: raw, and sparse
+//	20261217-174512.123.machine     the machine at a step (machine.Save), compressed with Zstandard; empty if the VM was off
+//	20261217-174512.123.disk0       what its disk in slot 0 held at the same step: raw, and sparse
+//	20261217-174512.123.disks.sums  the checksums of these files (sums.go)
 //
 // The machine's file gets its name last, when all is on stable storage: who finds it has
 // found a snapshot that is whole. It needs nothing else: neither the VM's disks nor its
@@ -11,6 +12,7 @@
 package snapshot
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +30,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/machine/event"
-	"tandem/internal/services/filedisk"
 )
 
 const (
@@ -122,12 +123,15 @@ func Delete(dir, name string) error {
 // Open returns what machine.Restore wants of the snapshot at a path, which is that of its
 // folder and its name.
 func Open(path string) (io.ReadCloser, error) {
-	path = strings.TrimSuffix(path, machineSuffix)
-	f, err := os.Open(path + machineSuffix)
+	s, err := openStored(path)
 	if err != nil {
 		return nil, err
 	}
-	if st, err := f.Stat(); err == nil && st.Size() == 0 {
+	f, err := s.open(machineSlot)
+	if err != nil {
+		return nil, err
+	}
+	if f.Size() == 0 {
 		f.Close()
 		return nil, ErrOff
 	}
@@ -139,13 +143,14 @@ func Open(path string) (io.ReadCloser, error) {
 	return &reader{zip, f}, nil
 }
 
-func newDecoder(r io.Reader) (*zstd.Decoder, error) {
+func newDecoder(packed Source) (*zstd.Decoder, error) {
+	r := bufio.NewReaderSize(io.NewSectionReader(Bytes{packed}, 0, int64(packed.Size())), copyBlock)
 	return zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 }
 
 type reader struct {
 	*zstd.Decoder
-	f *os.File
+	f Source
 }
 
 // Close implements io.Closer.
@@ -156,7 +161,7 @@ func (r *reader) Close() error {
 
 // CopyDisk makes a disk of what the one in a slot held, in a file that does not exist yet.
 func CopyDisk(path string, slot event.DeviceID, to string) (err error) {
-	from, err := filedisk.OpenFile(diskPath(strings.TrimSuffix(path, machineSuffix), slot), filedisk.Options{ReadOnly: true, Raw: true})
+	from, err := OpenDisk(path, slot)
 	if err != nil {
 		return err
 	}
@@ -165,7 +170,7 @@ func CopyDisk(path string, slot event.DeviceID, to string) (err error) {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(copyDisk(context.Background(), f, from, &meter{}), f.Close())
+	err = errors.Join(copyDisk(context.Background(), f, from, &meter{}, &summer{}), f.Close())
 	if err != nil {
 		os.Remove(to)
 	}

@@ -91,7 +91,7 @@ func TestKeep(t *testing.T) {
 	if err != nil || name != "20231114-221320.123" {
 		t.Fatal(name, err)
 	}
-	if got := files(t, dir); len(got) != 2 {
+	if got := files(t, dir); len(got) != 3 {
 		t.Errorf("%q", got)
 	}
 	list, err := List(dir)

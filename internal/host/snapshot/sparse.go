@@ -138,7 +138,7 @@ func runsOf(b []byte, zeros bool) iter.Seq2[uint64, []byte] {
 }
 
 // copyDisk copies a disk to a new sparse file. It neither reads holes nor writes zeros.
-func copyDisk(ctx context.Context, to *os.File, from Source, progress *meter) error {
+func copyDisk(ctx context.Context, to *os.File, from Source, progress *meter, sum *summer) error {
 	if err := to.Truncate(int64(from.Size())); err != nil {
 		return err
 	}
@@ -160,7 +160,9 @@ func copyDisk(ctx context.Context, to *os.File, from Source, progress *meter) er
 				return err
 			}
 		}
+		sum.add(b[:length], off)
 		progress.add(client.Progress{Done: length})
 	}
+	sum.add(nil, from.Size())
 	return errors.Join(to.Sync(), filedisk.KeepRaw(to.Name()))
 }

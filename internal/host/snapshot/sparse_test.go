@@ -52,7 +52,7 @@ func TestHolesAreSkipped(t *testing.T) {
 	var seen client.Progress
 	from := &counted{File: open(create("data", far)), onRead: func() { seen = ProgressOf(dir, name) }}
 	err := KeepDisks(t.Context(), dir, number, []event.DeviceID{0}, func(event.DeviceID) (Source, error) { return from, nil }, func() error { return nil })
-	if err != nil || from.read > 4*copyBlock || seen.Total != from.read || len(files(t, dir)) != 2 {
+	if err != nil || from.read > 4*copyBlock || seen.Total != from.read || len(files(t, dir)) != 3 {
 		t.Fatalf("%v; read %d bytes, progress %+v, files %q", err, from.read, seen, files(t, dir))
 	}
 

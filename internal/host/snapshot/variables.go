@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 )
 
@@ -29,7 +28,7 @@ func (k *Keeper) Variables(flash []byte) {
 	k.files = append(k.files, path)
 	k.disks.Go(func() {
 		<-k.clean
-		if err := k.make(path, func(f *os.File) error { return copyDisk(k.ctx, f, FlashSource(flash), k.meter) }); err != nil {
+		if err := k.makeDisk(k.ctx, VariablesSlot, FlashSource(flash)); err != nil {
 			k.fail(fmt.Errorf("copy the UEFI variables: %w", err))
 		}
 	})

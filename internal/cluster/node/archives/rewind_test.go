@@ -94,7 +94,8 @@ func (b *rewindBed) wire(h *taskstest.Host) func(context.Context, *etcd.Client, 
 	cache, catalog := bootfiles.NewCache(lh, rc, ps), snapshots.NewCatalog(lh, rc, ps, table, nil)
 	finder := bootfiles.NewFinder(lh, rc, ps, cache)
 	transfer, storage := snapshots.NewTransfer(lh, rc, ps, cache, finder, catalog, h.Runner), disks.NewStorage(lh, rc, ps, table, nil, h.Runner)
-	filler := disks.NewFiller(disks.Parts{Local: lh, Records: rc, Table: table, Catalog: catalog, Storage: storage, Tasks: h.Runner})
+	filler := disks.NewFiller(disks.Parts{Local: lh, Records: rc, Table: table, Catalog: catalog, Storage: storage, Tasks: h.Runner,
+		Transfer: snapshots.NewTransfer(lh, rc, nil, nil, nil, catalog, h.Runner)})
 	creator := vms.NewCreator(vms.Parts{Local: lh, Records: rc, Cache: cache, Finder: finder, Catalog: catalog, Transfer: transfer})
 	b.rw = NewRewinder(Parts{Local: lh, Records: rc, Tasks: h.Runner, Table: noReplay{b.disk}, Snapshots: catalog, Filler: filler, Creator: creator})
 	return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {

@@ -4,6 +4,7 @@ package disks
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"path/filepath"
@@ -141,8 +142,27 @@ func (fl *Filler) planAt(ctx context.Context, s *registry.Snapshot, host, vm str
 	return p, err
 }
 
-// Plan checks that this host can do a filling, and measures its sources. It changes nothing.
-func (fl *Filler) Plan(ctx context.Context, vm string, f Filling) (p fillPlan, err error) {
+// Plan checks that this host can do a filling, and measures its sources. It changes nothing but a damaged snapshot.
+func (fl *Filler) Plan(ctx context.Context, vm string, f Filling) (fillPlan, error) {
+	p, err := fl.plan(ctx, vm, f)
+	if !errors.Is(err, snapshot.ErrDamaged) {
+		return p, err
+	}
+	if err := fl.repairSource(ctx, f); err != nil {
+		return p, err
+	}
+	return fl.plan(ctx, vm, f)
+}
+
+// repairSource makes sure that the snapshot of a filling is sound, if it has one.
+func (fl *Filler) repairSource(ctx context.Context, f Filling) error {
+	if f.Snapshot == "" || f.patch != nil {
+		return nil
+	}
+	return fl.transfer.Repair(ctx, f.Of, f.Snapshot, f.Resume)
+}
+
+func (fl *Filler) plan(ctx context.Context, vm string, f Filling) (p fillPlan, err error) {
 	_, s, v, err := fl.records.LoadVM(ctx, vm)
 	f.pins = v.Spec.Pins
 	if err == nil && f.Of == vm && !f.Empty {

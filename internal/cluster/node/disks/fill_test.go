@@ -35,7 +35,9 @@ func newBed(t *testing.T) *bed {
 		lh, rc := h.Local, h.Records
 		table, ps := processes.NewTable(lh, rc, nil, nil), peers.NewPeers(lh, rc)
 		storage, beat := NewStorage(lh, rc, ps, table, nil, h.Runner), rc.Client().Heartbeat("a")
-		b.filler = NewFiller(Parts{Local: lh, Records: rc, Table: table, Catalog: snapshots.NewCatalog(lh, rc, ps, table, nil), Storage: storage, Tasks: h.Runner})
+		catalog := snapshots.NewCatalog(lh, rc, ps, table, nil)
+		b.filler = NewFiller(Parts{Local: lh, Records: rc, Table: table, Catalog: catalog, Storage: storage, Tasks: h.Runner,
+			Transfer: snapshots.NewTransfer(lh, rc, ps, nil, nil, catalog, h.Runner)})
 		return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 			if beat.Renew(ctx) == nil && beat.Revision() == 0 {
 				_ = beat.Save(ctx, registry.Alive{Tasks: true}) // the next turn tries again

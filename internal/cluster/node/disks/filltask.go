@@ -148,11 +148,19 @@ func (w *Fill) Phases() (list []tasks.Phase) {
 		}
 	}
 	add(w.Live, tasks.Phase{Name: "snapshot", Doing: "taking a temporary snapshot of " + w.Job.Of, Do: w.awaitSnapshot})
-	add(true, tasks.Phase{Name: "copy", Doing: "copying " + w.Job.String(), Do: w.attempt((*fillAttempt).stageDisks)})
+	add(true, tasks.Phase{Name: "copy", Doing: "copying " + w.Job.String(), Do: w.stage})
 	add(!w.Job.Empty, tasks.Phase{Name: "stop", Doing: "stopping the VM", Do: w.stopVM, Commits: true})
 	add(true, tasks.Phase{Name: "write", Doing: "writing the disks", Do: w.attempt((*fillAttempt).writeDisks)})
 	add(true, tasks.Phase{Name: "finish", Doing: "handing the disks to the VM", Do: w.finish, Commits: true})
 	return list
+}
+
+// stage finds damage in the source while the VM still has its old data, and then writes what can be written beside that.
+func (w *Fill) stage(ctx context.Context, r *tasks.Run) error {
+	if err := w.filler.repairSource(ctx, w.Job); err != nil {
+		return err
+	}
+	return w.attempt((*fillAttempt).stageDisks)(ctx, r)
 }
 
 // stopVM powers off a VM that is to be restored, unless it has changed since the plan.

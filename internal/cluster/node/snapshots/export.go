@@ -107,6 +107,9 @@ func (tf *Transfer) prepareExport(ctx context.Context, vm, name string, query ur
 	if !known {
 		return nil, api.Refuse("memory=%.20q: choose yes or no", asked)
 	}
+	if err := tf.Repair(ctx, vm, name, memory != snapshot.NoMemory); err != nil {
+		return nil, err
+	}
 	e, err := tf.openExport(ctx, snapshotID{vm, name}, memory)
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -123,32 +124,38 @@ func (w *copying) fetch(ctx context.Context, r *tasks.Run) error {
 	}
 	for _, host := range at.Hosts {
 		peer, _ := s.Node(host)
-		if err = tf.fetchFrom(ctx, r, peer, id, w.Reserve); err == nil {
+		var staging string
+		if staging, err = r.EmptyDir(local.SnapshotsDir); err != nil {
+			return err
+		}
+		open := func(stream io.Reader) (*snapshot.Import, error) { return OpenWithProgress(stream, r) }
+		if err = tf.fetchFrom(ctx, peer, id, staging, w.Reserve, open); err == nil {
 			return nil
 		}
 	}
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-func (tf *Transfer) fetchFrom(ctx context.Context, r *tasks.Run, peer client.Node, id snapshotID, reserve snapshot.Reserve) error {
+// fetchFrom receives another host's copy in an empty directory, and makes it this host's.
+func (tf *Transfer) fetchFrom(ctx context.Context, peer client.Node, id snapshotID, staging string, reserve snapshot.Reserve,
+	open func(io.Reader) (*snapshot.Import, error)) error {
 	stream, err := tf.peers.OpenPeerStream(ctx, peer, client.SnapshotPath(id.vm, id.name)+"/stream")
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
-	in, err := OpenWithProgress(stream, r)
+	in, err := open(stream)
 	if err != nil {
 		return err
 	}
 	if in.Header.VM != id.vm || in.Header.Snapshot != id.name {
 		return fmt.Errorf("%s sent the wrong snapshot", peer.Name)
 	}
-	staging, err := r.EmptyDir(local.SnapshotsDir)
-	if err != nil {
-		return err
-	}
 	if err := in.Unpack(staging, reserve, func(snapshot.File) bool { return true }); err != nil {
 		return err
+	}
+	if snapshot.Contradicts(staging, tf.pathOf(id)) {
+		return errors.New("its disks do not match this host's checksums either")
 	}
 	tf.catalog.snaps.installing.Lock()
 	defer tf.catalog.snaps.installing.Unlock()
@@ -197,6 +204,12 @@ func (tf *Transfer) ServeSnapshotStream(w http.ResponseWriter, r *http.Request) 
 		return
 	}
 	id := snapshotID{vm, name}
+	if tf.catalog.snaps.trouble(id) != "" { // A stream that breaks off can't say why, so the next try looks for damage first.
+		if err := snapshot.Verify(r.Context(), tf.pathOf(id), true); errors.Is(err, snapshot.ErrDamaged) {
+			api.Tell(w, api.Refuse("on %s %w", tf.records.Self(), err))
+			return
+		}
+	}
 	e, err := tf.openExport(r.Context(), id, snapshot.PackedMemory)
 	if err != nil {
 		api.Tell(w, err)
