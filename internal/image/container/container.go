@@ -162,7 +162,6 @@ func (r containerRoot) changeset(ctx context.Context, in io.Reader) error {
 			for at := name; !here[at]; at = path.Dir(at) {
 				here[at] = true
 			}
-			r.noteCapabilities(name, h)
 			err = r.change(name, h, t)
 		}
 		if err != nil {
@@ -225,7 +224,10 @@ func (r containerRoot) change(name string, h *tar.Header, body io.Reader) error 
 	switch h.Typeflag {
 	case tar.TypeReg, tar.TypeDir, tar.TypeSymlink, tar.TypeChar, tar.TypeBlock, tar.TypeFifo:
 		h.Name = strings.TrimPrefix(name, "/")
-		return r.Plain(deb.Entry{Header: h}, body)
+		if err := r.Plain(deb.Entry{Header: h}, body); err != nil {
+			return err
+		}
+		return r.keepCapabilities(name, h)
 	}
 	return fmt.Errorf("%s has type %q", name, h.Typeflag)
 }

@@ -10,6 +10,9 @@ import (
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"tandem/internal/image/ext4"
+	"tandem/internal/image/tree"
 )
 
 // What of a container image's configuration needs more than a line: see "Properties" in the
@@ -64,21 +67,20 @@ func (r containerRoot) known(u user) {
 	}
 }
 
-// noteCapabilities remembers files that lose rights: the disk has no extended attributes.
-func (r containerRoot) noteCapabilities(name string, h *tar.Header) {
-	if h.PAXRecords["SCHILY.xattr.security.capability"] != "" {
-		r.Capable = append(r.Capable, name)
+// keepCapabilities gives a file the privileges that its program needs if it does not run as root.
+func (r containerRoot) keepCapabilities(name string, h *tar.Header) error {
+	const key = "security.capability"
+	value := h.PAXRecords[ext4.XattrRecord+key]
+	if value == "" {
+		return nil
 	}
+	return r.Fs.AddXattrs(name, tree.Xattr{Name: key, Value: []byte(value)})
 }
 
 // lost is what the image asks for and the guest doesn't have.
 func (r containerRoot) lost(config *v1.ConfigFile) (list []string) {
 	if h := config.Config.Healthcheck; h != nil && len(h.Test) > 0 && h.Test[0] != "NONE" {
 		list = append(list, "its health check, "+strings.Join(h.Test[min(1, len(h.Test)-1):], " "))
-	}
-	r.Capable = slices.DeleteFunc(r.Capable, func(name string) bool { return !r.Exists(name) })
-	if n := len(r.Capable); n > 0 {
-		list = append(list, fmt.Sprintf("the file capabilities of %d files, such as %s: only root gets those privileges", n, r.Capable[0]))
 	}
 	return list
 }

@@ -287,15 +287,14 @@ func TestContainerConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"not carried over: its health check, check\n", "not carried over: the file capabilities of 1 files, such as /bin/ping"} {
-		if !strings.Contains(said, want) {
-			t.Errorf("%q is missing from %q", want, said)
-		}
+	if want := "not carried over: its health check, check\n"; !strings.Contains(said, want) {
+		t.Errorf("%q is missing from %q", want, said)
 	}
 	if i.Manifest.Labels["maker"] != "us" {
 		t.Errorf("labels %v", i.Manifest.Labels)
 	}
 	for _, c := range []struct{ command, want string }{
+		{"ea_list /bin/ping", `security.capability (1) = "x"`},
 		{"cat /.tandem/init", "kill -37 "},
 		{"cat /.tandem/run", "chown 1234 "},
 		{"cat /.tandem/run", "-c 1234:99 "},

@@ -140,8 +140,7 @@ type Rootfs struct {
 	have   map[string]bool
 	Err    error
 
-	Capable []string // files of a container image with capabilities
-	settle  bool     // what needs no script counts as installed, so that dpkg --configure leaves it
+	settle  bool // what needs no script counts as installed, so that dpkg --configure leaves it
 	scripts packageScripts
 }
 
