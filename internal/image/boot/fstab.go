@@ -76,7 +76,7 @@ func (t *FileTree) mountAll(root *Root) error {
 		}
 	}
 	t.mounts["/"], system.named = t.Root(), true
-	lines = slices.DeleteFunc(lines, func(l fstabLine) bool { return l.point == "/" })
+	lines = withUnits(slices.DeleteFunc(lines, func(l fstabLine) bool { return l.point == "/" }), t.mountUnits())
 	if root.usr != nil && !slices.ContainsFunc(lines, func(l fstabLine) bool { return l.point == "/usr" }) {
 		t.attach("/usr", t.topOf(root.usr, "/share"))
 	}
@@ -85,11 +85,7 @@ func (t *FileTree) mountAll(root *Root) error {
 		t.mount(lines[next])
 		lines = slices.Delete(lines, next, next+1)
 	}
-	for _, v := range t.volumes {
-		if !v.named && v.lastMountPoint() != "" {
-			t.notes[t.resolve(v.lastMountPoint())] = v.unnamed()
-		}
-	}
+	t.doubtUnnamed()
 	return nil
 }
 
@@ -158,7 +154,7 @@ func (t *FileTree) mount(l fstabLine) {
 			t.notes[point] = fmt.Sprintf("the guest may have had %.100q mounted at %s, which would hide these files", l.device, l.point)
 			return
 		}
-		t.notes[point] = fmt.Sprintf("the fstab has %s with noauto, so the guest may not have had it mounted", l.point)
+		t.notes[point] = fmt.Sprintf("%s has noauto or a unit that is not enabled, so the guest may not have had it mounted", l.point)
 	}
 	switch {
 	case l.binds():

@@ -35,6 +35,8 @@ func TestFstab(t *testing.T) {
 		for d in root/{data,srv/www,tmp,nfs,lost,byhand,'my disk',maybe} data/inner; do echo hidden >"$d/x"; done
 		echo shop >data/shop/x; echo www >data/www/x; echo inner >inner/x; echo byhand >byhand/x; echo letter >root/$(printf 'M\374ller')
 		ln -s /data/shop root/var/lib/shop; ln -s ../../etc data/shop/back; echo etc >root/etc/x; ln -s data root/link
+		units=root/etc/systemd/system; mkdir -p $units/local-fs.target.wants; ln -s ../unit.mount $units/local-fs.target.wants
+		for d in unit off; do mkdir root/$d; echo hidden >root/$d/x; printf '[Mount]\nWhat = /dev/disk/by-label/inner\nWhere=/%s\n' $d >$units/$d.mount; done
 		cat >root/etc/fstab <<-'END'
 			/data/www /srv/www none bind
 			/data /all none rbind
@@ -57,11 +59,12 @@ func TestFstab(t *testing.T) {
 		"/data/inner/x": {"inner"}, "/all/inner/x": {"inner"}, "/top/inner/x": {"hidden"}, "/my disk/x": {"inner"},
 		"/M\xfcller": {"letter"}, `/M\xfcller`: {"letter"},
 		"/maybe/x":  {"inner", "noauto"},
-		"/byhand/x": {"hidden", "disk3 was last mounted at /byhand"},
-		"/data/x":   {"missing", "--volume disk3"},
-		"/tmp/x":    {"refused", `"tmpfs"`},
-		"/nfs/x":    {"refused", `"nfs"`},
-		"/lost/x":   {"refused", "UUID=0000"},
+		"/byhand/x": {"refused", "disk3 was last mounted at /byhand"},
+		"/unit/x":   {"inner"}, "/off/x": {"inner", "not enabled"},
+		"/data/x": {"missing", "--volume disk3"},
+		"/tmp/x":  {"refused", `"tmpfs"`},
+		"/nfs/x":  {"refused", `"nfs"`},
+		"/lost/x": {"refused", "UUID=0000"},
 	} {
 		if first, rest, _ := strings.Cut(contentOf(c, path), "\n"); first != want[0] || !strings.Contains(rest, want[1]) || (rest == "") != (want[1] == "") {
 			t.Errorf("%q has %q and %q", path, first, rest)
@@ -74,7 +77,7 @@ func TestFstab(t *testing.T) {
 	r := &guestfiles.Report{Warn: func(text string) { warnings = append(warnings, text) }}
 	gt.Check(t, c.Extract(find(t, c, "/"), dir+"/copy", false, r))
 	gt.Shell(t, dir, "cd copy; grep -q inner all/inner/x; grep -q www srv/www/x; test ! -e tmp/x -a ! -e lost/x")
-	if r.Failed != 1 || len(warnings) != 5 {
+	if r.Failed != 2 || len(warnings) != 6 {
 		t.Errorf("a copy of everything has %d failures, and warns of %q", r.Failed, warnings)
 	}
 }
