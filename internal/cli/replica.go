@@ -111,7 +111,7 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	}
 	fs := c.Flags()
 	f.vm.add(fs, vmspec.Replica)
-	fs.Lookup("disk").Usage = "nbd://HOST:PORT/EXPORT on a tandem store, or nbds:// for TLS (with ',reads=backup' the backup reads the disk itself instead of the log); block:DEVICE, a shared block device with persistent reservations; or FILE,mode=replicated, a separate disk for each copy (with ',flush=both' outputs wait for both copies' flushes, and with ',flush=wait' the guest does); may be repeated"
+	fs.Lookup("disk").Usage = "nbd://HOST:PORT/EXPORT on a tandem store, or nbds:// for TLS (with ',reads=backup' the backup reads the disk itself instead of the log); block:DEVICE, a shared block device with persistent reservations; or FILE,mode=replicated, a separate disk for each copy (outputs wait for both copies' flushes; with ',flush=wait' the guest does, and with ',flush=one' nothing); may be repeated"
 	fs.StringVar(&f.specFile, "spec", "", "JSON file with all of the VM's settings, like the spec in the API, instead of flags such as --cpus")
 	fs.StringVar(&f.seed, "seed", "", assemble.SeedUsage)
 	fs.StringVar(&f.diskSize, "disk-size", "", "size of the disk, for when the server cannot be asked for it")

@@ -192,7 +192,7 @@ type disk struct {
 	many   bool // VMs may write to it
 	bus    machine.Model
 
-	flushOne  bool // a flush does not wait for the backup, which is the default unless a cluster manages the disk
+	flushOne  bool // a flush does not wait for the backup
 	flushWait bool // the guest itself waits for the backup's flush
 }
 
@@ -257,6 +257,9 @@ func (o *VM) addDisk(s, serial string, size uint64) error {
 	}
 	if world.IsReplicated(url) {
 		return o.addReplicated(d, serial, size)
+	}
+	if d.mode.Own() && !d.flushOne {
+		d.mode = event.ReplicatedFlush
 	}
 	if d.mode.Own() && site.IsShared(url) {
 		return usageError{fmt.Errorf("--disk %s: a replicated disk must be a local file of each host: give a file, or leave out mode=replicated and flush=both", s)}
