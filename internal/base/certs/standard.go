@@ -77,6 +77,12 @@ func ClientTLS(dir, host string) (*tls.Config, error) {
 	return &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: pool, ServerName: host, MinVersion: tls.VersionTLS12}, nil
 }
 
+// ClientFiles returns the files of a standard directory that ClientTLS reads.
+func ClientFiles(dir string) []string {
+	own := standard(dir, Client)
+	return []string{standard(dir, standardCA).cert, own.cert, own.key}
+}
+
 // loadStandard reads the certificate of a role, and the pool of its peers.
 func loadStandard(dir, role string) (tls.Certificate, *x509.CertPool, error) {
 	return load(standard(dir, standardCA).cert, standard(dir, role),

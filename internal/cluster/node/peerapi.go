@@ -29,6 +29,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"POST vms/{name}/address-test":               api.Answer(api.Named(n.agents.TestHere)),
 		"POST vms/{name}/frames":                     api.Answer(api.NamedWithBody(n.table.TakeFrames)),
 		"POST vms/{name}/order/{order}":              api.Answer(n.orderHere),
+		"POST vms/{name}/certificates/lend":          api.Answer(api.NamedWithBody(n.relay.LendHere)),
 		"GET vms/{name}/disk-use":                    api.Answer(api.NamedWithQuery(n.relay.DiskUseHere)),
 		"GET vms/{name}/disk-move":                   api.Answer(api.Named(n.relay.DiskMoveHere)),
 		"GET vms/{name}/snapshots":                   api.Answer(api.Named(n.catalog.ListHere)),

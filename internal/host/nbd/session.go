@@ -72,6 +72,18 @@ func Opens(s string) (certificates, socket, host string) {
 	return certificates, "", u.Hostname()
 }
 
+// WithCertificates returns a URL with another directory of certificates.
+func WithCertificates(s, dir string) string {
+	u, err := url.Parse(s)
+	if err != nil {
+		return s
+	}
+	all := parameters(u)
+	all.Set("tls-certificates", dir)
+	u.RawQuery = strings.ReplaceAll(all.Encode(), "+", "%20")
+	return u.String()
+}
+
 // parseURL reads nbd://HOST[:PORT]/EXPORT and nbd+unix:///EXPORT?socket=PATH, as
 // doc/uri.md of the NetworkBlockDevice project defines them. nbds and nbds+unix are
 // the same with TLS, and with libnbd's parameters: tls-certificates=FOLDER, and

@@ -255,7 +255,7 @@ func (d *Copy) open() (c *running, err error) {
 		}
 	}
 	c.site = site.New(site.Config{VM: c.Name, Owner: c.Owner, Arbiter: c.arbiter, Slots: c.Slots, Snapshots: c.Snapshots, Disks: c.Disks, Wake: c.waker.Wake, Loop: c.waker,
-		TestFrames: c.TestFrames})
+		TestFrames: c.TestFrames, Certificates: c.TLS})
 	console, err := c.openConsole()
 	if err != nil {
 		return nil, err

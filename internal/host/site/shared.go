@@ -32,7 +32,7 @@ func (s *Site) openShared(disk string, slot Slot, epoch event.Epoch) (world.Disk
 	case volume.Replicated:
 		return s.openReplicated(disk, slot.Size)
 	case volume.Store:
-		d, err := nbd.DialAs(context.Background(), v.URL, s.userFor(slot), epoch, s.cfg.Wake)
+		d, err := nbd.DialAs(context.Background(), s.withLent(v.URL), s.userFor(slot), epoch, s.cfg.Wake)
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +74,7 @@ func (s *Site) openReader(disk string) (world.Disk, error) {
 	if device, ok := Device(disk); ok {
 		return openFile(device, filedisk.Options{ReadOnly: true, Direct: true, Shared: true}, s.cfg.Wake)
 	}
-	d, err := nbd.DialReader(context.Background(), disk, s.cfg.Wake)
+	d, err := nbd.DialReader(context.Background(), s.withLent(disk), s.cfg.Wake)
 	if err != nil {
 		return nil, err
 	}

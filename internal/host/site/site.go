@@ -67,6 +67,8 @@ type Config struct {
 	Loop *tap.Loop
 	// TestFrames is this machine's name if its taps are to send test frames, and otherwise empty.
 	TestFrames string
+	// Certificates is the directory of the process's own, to which a daemon adds those of stores; empty for none.
+	Certificates string
 }
 
 // Site implements world.Site.
@@ -408,7 +410,7 @@ func (s *Site) Note(slot event.DeviceID, source, mirror string) world.Pending[bo
 
 // Snapshot implements world.Site.
 func (s *Site) Snapshot(number uint64) world.Snapshot {
-	return snapshot.Keep(s.cfg.Snapshots, number, s.Medium, s.cfg.Wake)
+	return snapshot.Keep(s.cfg.Snapshots, number, func(slot event.DeviceID) string { return s.withLent(s.Medium(slot)) }, s.cfg.Wake)
 }
 
 func (s *Site) openTap(cfg tap.Config, slot int) (*tap.Tap, error) {

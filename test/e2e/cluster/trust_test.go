@@ -66,6 +66,37 @@ func worldCertificates(t *testing.T) (dir string) {
 	return dir
 }
 
+// A running VM's disk moves to a store with TLS, whose certificates neither of its confined copies was started with. The copy that
+// takes over afterwards opens that store too.
+func TestMoveToStoreWithTLS(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	img, world := lab.Guest(t), worldCertificates(t)
+	key := filepath.Join(world, "client-key.pem")
+	if out, err := exec.Command("chown", lab.ReplicaUser+":", key).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	hosts := []string{"n1", "n2", "n3"}
+	l := lab.New(t, hosts...)
+	l.Must(errors.Join(os.Chown(key, 0, -1), os.Chmod(key, 0o640))) // only its group can read it
+	l.TLS = world
+	l.MakeCluster(img, hosts...)
+	l.Ask("n1", "create", "web", "--image", lab.Guest(t), "--memory", "256M", "--ft", "--start", "--disk", "replicated", "--network", "none")
+	protected := func(epoch uint64) (v client.VMInfo) {
+		t.Helper()
+		l.Until("protected", 3*time.Minute, func() bool { v = l.VM("n1", "web"); return v.Protected && v.Epoch >= epoch })
+		return v
+	}
+	protected(1)
+	to := "nbds://10.99.0.1:10809/web?tls-certificates=" + world
+	l.Ask("n1", "disk", "move", "web", "0", to)
+	v := protected(1)
+	l.Ask("n1", "ft", "test-failover", "web", "--yes")
+	if v = protected(v.Epoch + 1); v.Spec.Disks[0].Address() != to {
+		t.Errorf("the disk is %s", v.Spec.Disks[0])
+	}
+}
+
 // A cluster gets a new CA while a protected VM runs: a client notices nothing, a
 // certificate of before is worth nothing, and the copies, which run on, can claim and be
 // cloned. Store and switch want TLS, with a CA of their own. Then a host is revoked: it is out

@@ -100,6 +100,9 @@ func (w *diskMoving) accept(ctx context.Context, r *tasks.Run) error {
 		if err == nil {
 			err = w.claimInStore(ctx, r, s)
 		}
+		if err == nil {
+			err = w.drives.relay.LendCertificates(ctx, s, w.VM, client.Disk(w.To))
+		}
 	}
 	if err == nil {
 		asked := client.Event{Text: fmt.Sprintf("move disk %d %s", w.Slot, w.To), Cause: records.CauseNewBackup}

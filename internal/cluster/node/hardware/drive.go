@@ -170,6 +170,9 @@ func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM
 func (ch *Changer) order(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, a *attempt) error {
 	host := s.Claims[v.Name].Node
 	err := ch.prepare(ctx, s, v, c, host)
+	if err == nil && c.Kind == client.ChangeAttach {
+		err = ch.relay.LendCertificates(ctx, s, v.Name, c.Disk)
+	}
 	switch o := orderOf(c); {
 	case err != nil:
 	case o == nil:

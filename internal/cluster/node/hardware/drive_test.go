@@ -92,6 +92,10 @@ func (d door) Send(_ context.Context, vm string, o control.Order) (*etcd.Client,
 	return nil, 0, d.OrderHere(vm, o)
 }
 
+func (door) LendCertificates(context.Context, *registry.Snapshot, string, client.Disk) error {
+	return nil
+}
+
 func (d door) OrderHere(_ string, o control.Order) error {
 	refused := api.Failf(http.StatusConflict, "refused")
 	return d.ask(func(p *primary) error {

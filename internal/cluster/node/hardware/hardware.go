@@ -47,6 +47,7 @@ type Primaries interface {
 	Find(ctx context.Context, vm string) (relay.Place, *registry.Snapshot, *etcd.Client, error)
 	Send(ctx context.Context, vm string, o control.Order) (*etcd.Client, uint64, error)
 	OrderHere(vm string, o control.Order) error
+	LendCertificates(ctx context.Context, s *registry.Snapshot, vm string, disk client.Disk) error
 	StatusHere(vm, token string) (control.Status, error)
 }
 
