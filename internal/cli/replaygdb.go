@@ -9,9 +9,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"runtime/debug"
 	"strings"
+	"syscall"
 
+	"tandem/internal/base/loopback"
 	"tandem/internal/core/replay/gdb"
 	"tandem/internal/core/replay/travel"
 )
@@ -28,10 +31,16 @@ func debugFile(ctx context.Context, path, addr string, use *engine, out, console
 	if strings.HasPrefix(addr, ":") {
 		addr = "127.0.0.1" + addr
 	}
+	umask := syscall.Umask(0o177) // for a Unix socket
 	ln, err := listen(addr)
-	if err != nil {
+	if syscall.Umask(umask); err != nil {
 		return errors.New(strings.Replace(err.Error(), "--listen", "--gdb", 1))
 	}
+	if at, isTCP := ln.Addr().(*net.TCPAddr); isTCP && !at.IP.IsLoopback() {
+		ln.Close()
+		return usageError{fmt.Errorf("--gdb %s would show the guest's memory to other hosts: give :%d, and reach it with ssh -L %[2]d:127.0.0.1:%[2]d", addr, at.Port)}
+	}
+	ln = loopback.Private(ln, os.Stderr)
 	defer context.AfterFunc(ctx, func() { ln.Close() })()
 	defer ln.Close()
 	trip, end, err := openTrip(path, use)

@@ -146,8 +146,8 @@ func screenCommand() *cobra.Command {
 	})
 	c.Long = "Serves a VM's screen, keyboard and mouse over VNC until you press Ctrl-C. Clients stay connected\n" +
 		"through failovers and live migrations.\n\n" + screenTargets + "\n\n" +
-		"Every user of this host can connect to a loopback address. To keep them out, set a password or\n" +
-		"listen on a Unix socket. VNC is not encrypted: from another host, use an SSH tunnel."
+		"Only you and root can connect, unless you set a password for others.\n" +
+		"VNC is not encrypted: from another host, use an SSH tunnel."
 	c.Example = "  tandem screen web\n  tandem screen web --listen ./web.vnc\n  tandem screen web --listen 127.0.0.1:5901 --password-file vnc.password"
 	l.add(c.Flags())
 	return c

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"tandem/internal/base/loopback"
 	"tandem/internal/host"
 	"tandem/internal/services/vnc"
 )
@@ -31,7 +32,7 @@ type vncListener struct {
 func (l *vncListener) add(f *pflag.FlagSet) {
 	f.StringVar(&l.address, "listen", "", "HOST:PORT, or the path of a Unix socket, to serve VNC at (default 127.0.0.1 and the first free port from 5900)")
 	f.StringVar(&l.passwordFile, "password-file", "", "file with the password that VNC clients must give, of at most 8 characters")
-	f.BoolVar(&l.insecure, "insecure", false, "allow an address other than loopback without a password: anybody who reaches it controls the VM")
+	f.BoolVar(&l.insecure, "insecure", false, "admit other users and hosts without a password: anybody who reaches it controls the VM")
 }
 
 // password reads the password, which is empty if no file was given.
@@ -55,7 +56,16 @@ func (l *vncListener) password() (string, error) {
 	return password, nil
 }
 
-func (l *vncListener) listen() (ln net.Listener, err error) {
+// listen admits only this user to a loopback address, unless a password or --insecure says who may connect.
+func (l *vncListener) listen() (net.Listener, error) {
+	ln, err := l.open()
+	if err != nil || l.passwordFile != "" || l.insecure {
+		return ln, err
+	}
+	return loopback.Private(ln, os.Stderr), nil
+}
+
+func (l *vncListener) open() (ln net.Listener, err error) {
 	switch {
 	case l.address == "":
 		return listenFreeDisplay()

@@ -9,11 +9,13 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"time"
 
 	"golang.org/x/crypto/ssh"
 
 	"tandem/client"
+	"tandem/internal/base/loopback"
 	"tandem/internal/host/agent"
 )
 
@@ -94,11 +96,12 @@ func (c *Copy) Console() (net.Conn, error) {
 	return channelConn{c.conn, console}, nil
 }
 
-// Forward joins the connections of a listener with the guest, until the listener is closed.
+// Forward joins the connections of a listener with the guest, until the listener is closed. It admits only this user and root.
 func (c *Copy) Forward(l *net.TCPListener, t Target) {
-	for {
-		conn, err := l.AcceptTCP()
-		if err != nil {
+	for private := loopback.Private(l, os.Stderr); ; {
+		accepted, _ := private.Accept()
+		conn, open := accepted.(*net.TCPConn)
+		if !open {
 			return
 		}
 		go func() {
