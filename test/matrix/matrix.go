@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"tandem/internal/base/tier"
@@ -187,22 +188,27 @@ func Run(t *testing.T, p Plan, play func(*testing.T, Case)) {
 	for seed := range uint64(tier.Rounds(1)) {
 		chosen = append(chosen, p.Sample(seed)...)
 	}
+	var mu sync.Mutex // a case may run in parallel with others
 	picked := picksSubtests()
 	for _, c := range p.All() {
 		if picked || slices.Contains(chosen, c) {
 			t.Run(c.String(), func(t *testing.T) {
-				defer func() {
+				t.Cleanup(func() {
+					mu.Lock()
+					defer mu.Unlock()
 					if !t.Skipped() {
 						played = append(played, c)
 					}
-				}()
+				})
 				play(t, c)
 			})
 		}
 	}
-	if unmet := slices.Sorted(maps.Keys(p.unmet(played))); len(unmet) > 0 && !picked {
-		t.Errorf("these pairs were never run: %s. Run them, or add a Gap with the reason", strings.Join(unmet, "; "))
-	}
+	t.Cleanup(func() {
+		if unmet := slices.Sorted(maps.Keys(p.unmet(played))); len(unmet) > 0 && !picked {
+			t.Errorf("these pairs were never run: %s. Run them, or add a Gap with the reason", strings.Join(unmet, "; "))
+		}
+	})
 }
 
 func picksSubtests() bool { return strings.Contains(flag.Lookup("test.run").Value.String(), "/") }

@@ -48,6 +48,7 @@ type realSetup struct {
 func TestMatrix(t *testing.T) {
 	tier.Trial(t)
 	matrix.Run(t, realPlan, func(t *testing.T, c matrix.Case) {
+		t.Parallel()
 		s := newRealSetup(t, c.Setup)
 		s.awaitBackups()
 		v := s.VM("a", "db")
@@ -92,7 +93,8 @@ func newRealSetup(t *testing.T, setup matrix.Setup) *realSetup {
 			s.addFenceDevice(server, 623+at)
 		}
 	}
-	img := lab.CopyImage(t, lab.Must(lab.SmallRedis()))
+	img := s.Path("image") // the name of the test's own directory has commas, at which a store splits its exports
+	s.Run("cp", "-r", "--sparse=always", lab.Must(lab.SmallRedis()), img)
 	create := append([]string{"create", "db", "--image", img, "--memory", "256M", "--start"}, s.connect()...)
 	switch setup.Disk {
 	case volume.KindReplicated:
