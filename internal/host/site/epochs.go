@@ -81,7 +81,7 @@ func (s *Site) takeOver(epoch event.Epoch) (d world.Devices, err error) {
 	for i, slot := range s.cfg.Slots {
 		m, user := s.medium(event.DeviceID(i)), s.userFor(slot)
 		asking.Go(func() {
-			errs[i] = errors.Join(s.shared.check(m.source, user, epoch), s.shared.check(m.mirror, user, epoch))
+			errs[i] = errors.Join(s.shared.check(s.withLent(m.source), user, epoch), s.shared.check(s.withLent(m.mirror), user, epoch))
 		})
 	}
 	asking.Wait()
