@@ -89,10 +89,13 @@ func reserve(f *os.File, k Key) error {
 // can't take the device, because it replaces only older keys.
 func (d *Disk) Reserve(k Key) error {
 	d.mu.Lock()
-	defer d.mu.Unlock() // the file stays open meanwhile
 	if d.closed || d.ReadOnly() {
+		d.mu.Unlock()
 		return nil
 	}
+	d.running.Add(1) // so that the file stays open
+	defer d.running.Done()
+	d.mu.Unlock()
 	return reserve(d.file.f, k)
 }
 
