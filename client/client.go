@@ -54,6 +54,9 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 		return err
 	}
 	defer resp.Body.Close()
+	if found := ctx.Value(dryRunKey{}); found != nil {
+		out = found
+	}
 	if out == nil {
 		return nil
 	}
@@ -62,7 +65,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 
 // do returns an answer that is not an error, which the caller closes.
 func (c *Client) do(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://node/v1"+path, body)
+	req, err := http.NewRequestWithContext(ctx, method, "http://node/v1"+gatedPath(ctx, path), body)
 	if err != nil {
 		return nil, err
 	}

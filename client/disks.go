@@ -123,7 +123,7 @@ func (c *Client) ScheduleVerifying(ctx context.Context, vm string, q VerifySched
 // DiskMoveRequest moves a disk of a VM.
 type DiskMoveRequest struct {
 	Slot int  `json:"slot"` // The first disk is 0
-	Disk Disk `json:"disk"` // nbd://HOST:PORT/EXPORT, whose contents are lost, or replicated
+	Disk Disk `json:"disk"` // nbd://HOST:PORT/EXPORT, whose contents are lost and must be confirmed, or replicated
 }
 
 // Disks lists every host's copies of replicated disks.

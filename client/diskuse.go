@@ -29,7 +29,7 @@ func (u Use) Reason() string {
 	case Mounted:
 		return "is mounted in the guest"
 	default:
-		return "may be mounted in the guest (only a host with a current copy can check)"
+		return "may be mounted in the guest (only a cleanly unmounted ext3 or ext4 file system proves otherwise)"
 	}
 }
 

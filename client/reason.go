@@ -19,6 +19,7 @@ const (
 	NeedsConfirmation Reason = "needs-confirmation" // the request is carried out only with force
 	TaskConflict      Reason = "task-conflict"      // another task is using the VM
 	DeletionProtected Reason = "deletion-protected" // the VM has deletion protection
+	TokenRevoked      Reason = "token-revoked"      // a token of a cluster backup has been revoked since
 	NotYet            Reason = "not-yet"            // a wait has timed out
 	FillingFailed     Reason = "filling-failed"     // a wait is pointless, because the VM's disks are incomplete
 )

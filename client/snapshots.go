@@ -32,6 +32,7 @@ type SnapshotInfo struct {
 	CopyingTo string `json:"copying_to,omitempty"` // The host that is making the second copy.
 	CopyError string `json:"copy_error,omitempty"` // Why only one host has it.
 	Temporary bool   `json:"temporary,omitempty"`  // It was taken for a clone, is not copied, and is deleted when the clone is made.
+	Former    bool   `json:"former,omitempty"`     // It is of an earlier VM of the same name.
 }
 
 // States of a SnapshotInfo.
@@ -60,7 +61,7 @@ type ScheduleRequest struct {
 
 // RestoreSnapshotRequest has a VM's disks hold what they held in a snapshot.
 type RestoreSnapshotRequest struct {
-	Stop  bool `json:"stop,omitempty"`  // power the VM off immediately if it is running
+	Stop  bool `json:"stop,omitempty"`  // power the VM off immediately if it is running; this also confirms the loss of the later writes
 	Start bool `json:"start,omitempty"` // start the VM afterwards, even if it was off
 
 	// Resume has the VM go on with what was running then: with the snapshot's memory, and no boot.
@@ -115,6 +116,11 @@ type Imported struct {
 	Warnings []string `json:"warnings,omitempty"` // for people
 
 	MoreNetworks []string `json:"more_networks,omitempty"` // of the created VM's cards after the first
+}
+
+// AllSnapshots is Snapshots, and includes those of earlier VMs of that name.
+func (c *Client) AllSnapshots(ctx context.Context, name string) (list []SnapshotInfo, err error) {
+	return list, c.call(ctx, "GET", "/vms/"+url.PathEscape(name)+"/snapshots?former=yes", nil, &list)
 }
 
 // RestoreSnapshot has a VM's disks hold what they held in a snapshot; VM tells how far they are.

@@ -176,7 +176,7 @@ type CloneRequest struct {
 	Snapshot string   `json:"snapshot,omitempty"` // the snapshot whose disks the clone gets; by default it gets the disks as they are now
 	Start    bool     `json:"start,omitempty"`    // start the clone when its disks are complete
 	FT       *bool    `json:"ft,omitempty"`       // the default is the original VM's setting
-	Networks []string `json:"networks,omitempty"` // the clone's network cards; by default it gets new cards on the original's networks
+	Networks []string `json:"networks,omitempty"` // the clone's network cards; by default they have no cable, or are on the original's networks if that is a template
 	Append   *string  `json:"append,omitempty"`   // the clone's kernel command line; by default that of the original, without a fixed address
 }
 

@@ -32,6 +32,8 @@ type VM struct {
 	HardwareChanges []HardwareChange `json:"hardware_changes,omitempty"`
 	Requests        []string         `json:"requests,omitempty"` // digests of the latest requests that had an Idempotency-Key
 
+	FormerSnapshots []string `json:"former_snapshots,omitempty"` // that earlier VMs of this name had left when it was created
+
 	Variables Variables `json:"-"` // that a VM is created with; they are stored beside its record
 }
 

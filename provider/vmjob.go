@@ -141,8 +141,8 @@ func (j vmJob) checkDetaching(ctx context.Context, c change) error {
 // changeDisks detaches, attaches and resizes.
 func (j vmJob) changeDisks(ctx context.Context, c change) error {
 	for _, slot := range c.detached() {
-		if err := j.client.Detach(ctx, j.name, client.DetachRequest{Slot: slot}); err != nil {
-			return fmt.Errorf("detach disk %d: %w", slot, err)
+		if err := j.client.Detach(j.forced(ctx), j.name, client.DetachRequest{Slot: slot}); err != nil {
+			return fmt.Errorf("detach disk %d: %w", slot, askForForce(err))
 		}
 	}
 	for _, slot := range j.disks.slots() {
@@ -203,8 +203,21 @@ func (j vmJob) changeSettings(ctx context.Context, c change) error {
 	if runs && err == nil {
 		err = j.changeLive(ctx, c)
 	}
+	return askForForce(err)
+}
+
+// forced returns the context for a request that may destroy data only with force = true.
+func (j vmJob) forced(ctx context.Context) context.Context {
+	if j.is("force") {
+		return client.Confirmed(ctx)
+	}
+	return ctx
+}
+
+// askForForce says how a request is confirmed, if the cluster wants that.
+func askForForce(err error) error {
 	if client.NeedsConfirmation.Is(err) {
-		err = fmt.Errorf("%w with force = true", err)
+		return fmt.Errorf("%w with force = true", err)
 	}
 	return err
 }
@@ -242,8 +255,8 @@ func (j vmJob) moveDisks(ctx context.Context, c change) error {
 
 // moveDisk starts a move and follows its progress.
 func (j vmJob) moveDisk(ctx context.Context, slot int, was disk) error {
-	if err := j.client.MoveDisk(ctx, j.name, client.DiskMoveRequest{Slot: slot, Disk: client.Disk(j.disks[slot].spec().Address())}); err != nil {
-		return err
+	if err := j.client.MoveDisk(j.forced(ctx), j.name, client.DiskMoveRequest{Slot: slot, Disk: client.Disk(j.disks[slot].spec().Address())}); err != nil {
+		return askForForce(err)
 	}
 	for end := time.Now().Add(j.waitTimeout); time.Now().Before(end); time.Sleep(retryPause) {
 		m, err := j.client.DiskMove(ctx, j.name)
@@ -276,7 +289,9 @@ func (j vmJob) destroy(ctx context.Context) error {
 	if is, err := j.client.VM(ctx, j.name); err != nil || is.Spec.DeletionProtection { // before the guest is shut down in vain
 		return cmp.Or(err, errors.New("it has deletion protection: apply deletion_protection = false first"))
 	}
-	remove := j.client.DeleteWithDisks
+	remove := func(ctx context.Context, name string) error { // the plan has named the disks
+		return j.client.DeleteWithDisks(client.Confirmed(ctx), name)
+	}
 	if !j.is("delete_disks") {
 		remove = j.client.Delete
 		if err := j.shutDown(ctx); err != nil { // so that the disks are clean

@@ -63,6 +63,7 @@ type restored struct {
 	Error string `json:"error,omitempty"`
 
 	Missing string `json:"missing,omitempty"` // how to add what the backup can't bring back
+	Revoked bool   `json:"revoked,omitempty"` // this cluster has revoked the token
 }
 
 // recovery holds the flags with which a cluster backup is restored.
@@ -89,7 +90,8 @@ func clusterRecover() *cobra.Command {
 	c.Long = "Recreates the VMs of a cluster whose hosts were lost. Run it in a new cluster that can\n" +
 		"reach the old disks; hosts join that cluster in the usual way. A VM that already exists only gets\n" +
 		"the schedules and outages that it lacks, and one whose disk the old cluster still uses is refused.\n" +
-		"A token that was revoked after the backup comes back, each time that you run the command: revoke it again.\n\n" +
+		"A token that this cluster has revoked stays revoked. One that only the lost cluster revoked, after the\n" +
+		"backup, comes back: revoke it again.\n\n" +
 		"A store notices within 10 seconds that a host is lost. With --force the store disconnects the old\n" +
 		"cluster's VMs immediately: a VM that is still running loses its disks, as in a power cut."
 	r.addFlags(c.Flags())
@@ -152,7 +154,11 @@ func restore(ctx context.Context, w, warnings io.Writer, a *asks, how recovery) 
 			list = append(list, restored{Kind: "token", Name: t.Name, Kept: true})
 			continue
 		}
-		note("token", t.Name, daemon.Restore(ctx, client.RestoreRequest{Cluster: b.Cluster, Token: &t}))
+		if err := daemon.Restore(ctx, client.RestoreRequest{Cluster: b.Cluster, Token: &t}); client.TokenRevoked.Is(err) {
+			list = append(list, restored{Kind: "token", Name: t.Name, Revoked: true})
+		} else {
+			note("token", t.Name, err)
+		}
 	}
 	return printRestored(w, a, append(list, restoreSecrets(ctx, daemon, b, secrets)...))
 }
@@ -186,9 +192,12 @@ func printRestored(w io.Writer, a *asks, list []restored) error {
 	err := a.print(w, list, func(w io.Writer) {
 		for _, r := range list {
 			outcome := "restored"
-			if r.Kept {
+			switch {
+			case r.Kept:
 				outcome = "already exists, and was not changed"
-			} else if r.Missing != "" {
+			case r.Revoked:
+				outcome = "was revoked, and stays so"
+			case r.Missing != "":
 				outcome = "is still missing: " + r.Missing
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\n", r.Kind, r.Name, cmp.Or(r.Error, outcome))

@@ -37,22 +37,21 @@ func cloneCommand() *cobra.Command {
 			}
 			printWarnings(ctx, c.ErrOrStderr(), a.client(), q.Name, began)
 			warnOfSinglePoints(ctx, c, a, q.Name)
-			return awaitDisks(ctx, c, a, task, leave, q.Name)
+			return awaitDisks(ctx, c, a, task, leave, q.Name, 0)
 		})
 	c.Long = "Creates the VM NEW with copies of the disks of NAME. A running VM keeps running: its clone boots\n" +
 		"from the disks as they were at one instant, as after a power cut. Disks in a store are copied within\n" +
 		"the same store, under the new name; the store must run with --dir for that.\n\n" +
-		"The clone has its own MAC address, so DHCP gives it a different IP address. It does not get a fixed\n" +
-		"address from the kernel command line of NAME; --append gives it one of its own. Nor does it get a routed\n" +
-		"address: that card has no cable, unless --network gives it another.\n\n" +
 		"Everything on the disks is the same, including the host name, SSH host keys, /etc/machine-id and\n" +
-		"static addresses. Change these before both VMs are on the same network: start the clone with\n" +
-		"--network none, or on another bridge, and use its console."
+		"static addresses. So the clone's cards have no cable, unless you give --network or NAME is a template.\n" +
+		"Change those things at its console, and then connect it with tandem set --network.\n\n" +
+		"The clone has its own MAC addresses. It gets neither a routed address of NAME nor a fixed address from\n" +
+		"its kernel command line; --append gives it one of its own."
 	c.Example = "  tandem clone web shop --start\n  tandem clone web test --snapshot 20261217-174512.123 --ft=false --network none\n  tandem clone web shop --disk nbd://10.0.0.6/shop"
 	f := c.Flags()
 	f.StringArrayVar(&disks, "disk", nil, "nbd:// address of a disk to create; give one for each copied disk, in order")
 	f.StringVar(&q.Snapshot, "snapshot", "", "copy the disks from this snapshot of the VM")
-	f.StringArrayVar(&q.Networks, "network", nil, "network of the clone, as for tandem create; may be repeated; default: those of the original VM")
+	f.StringArrayVar(&q.Networks, "network", nil, "network of the clone, as for tandem create; may be repeated; default: none, or those of a template")
 	f.StringVar(&line, "append", "", "kernel command line of the clone; default: that of the original VM, without a fixed address")
 	f.BoolVar(&q.Start, "start", false, "start the clone when its disks have been copied")
 	f.BoolVar(&ft, "ft", false, "protect the clone with a backup; default: the same as the original VM")
@@ -71,13 +70,18 @@ func templateCommand() *cobra.Command {
 	return c
 }
 
-// awaitDisks waits for the task that fills the disks of a VM, and prints that VM.
-func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, task *waiter, leave bool, vm string) error {
+// awaitDisks waits for the task that fills the disks of a VM, and for the start that follows it. It prints that VM.
+// epoch is the VM's epoch before the task.
+func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, task *waiter, leave bool, vm string, epoch uint64) error {
 	if err := task.waitUnless(ctx, leave, nil); err != nil || leave {
 		return err
 	}
-	warnIfDown(ctx, c.ErrOrStderr(), a.client(), vm)
 	v, err := task.vm(ctx, vm)
+	if err == nil && v.Power {
+		if err = awaitRunning(ctx, c.ErrOrStderr(), a.client(), vm, epoch); err == nil {
+			v, err = task.vm(ctx, vm)
+		}
+	}
 	if err != nil {
 		return err
 	}

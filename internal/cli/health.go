@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/condition"
 )
 
 // describeHealth prints one line for each thing that a VM depends on, and its single points of failure.
@@ -121,27 +120,6 @@ func healthSummary(v client.VMInfo) string {
 func warnOfSinglePoints(ctx context.Context, c *cobra.Command, a *asks, vm string) {
 	if v, err := a.client().VM(ctx, vm); err == nil {
 		printSinglePoints(c.ErrOrStderr(), v)
-	}
-}
-
-// startGrace is how long a VM may wait for a host before the command that has started it warns.
-const startGrace = 2 * time.Second
-
-// warnIfDown says why a VM that was just started does not run. The order is stored, and the VM starts as soon as it can,
-// so that is no error.
-func warnIfDown(ctx context.Context, w io.Writer, daemon *client.Client, vm string) {
-	v, err := daemon.VM(ctx, vm)
-	if err != nil || !v.Conditions.Has(condition.NotRunning) {
-		return
-	}
-	if _, err := daemon.Wait(ctx, vm, client.UntilRunning, startGrace); err == nil {
-		return
-	}
-	v, _ = daemon.VM(ctx, vm) // after an error it has no conditions
-	for _, c := range v.Conditions {
-		if c.Kind == condition.NotRunning {
-			fmt.Fprintf(w, "warning: %s has not started yet: %s. %s\n", vm, cmp.Or(c.Evidence, c.Summary), c.Remedy)
-		}
 	}
 }
 

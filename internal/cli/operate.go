@@ -140,7 +140,7 @@ func attachCommand() *cobra.Command {
 }
 
 func detachCommand() *cobra.Command {
-	var yes bool
+	loss := gate{otherwise: "unmount the disk in the guest or stop the VM first"}
 	c := asking("detach NAME SLOT", "Detach a disk from a VM", 2, 2, "the name of a VM and the number of its disk",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			slot, err := strconv.Atoi(list[1])
@@ -148,13 +148,8 @@ func detachCommand() *cobra.Command {
 				return usageError{fmt.Errorf("disk %s: give its number; the first one is 0", list[1])}
 			}
 			daemon := a.client()
-			v, err := daemon.VM(ctx, list[0])
-			if err == nil && !yes {
-				if why := needed(ctx, daemon, v, slot); why != "" {
-					return usageError{fmt.Errorf("disk %d of %s %s: programs would lose their files, and unwritten data would be lost. Unmount the disk in the guest or stop the VM first, or add --yes", slot, v.Name, why)}
-				}
-			}
-			if err := daemon.Detach(ctx, list[0], client.DetachRequest{Slot: slot}); err != nil {
+			v, _ := daemon.VM(ctx, list[0]) // if that fails, so does the request
+			if err := loss.do(ctx, c, func(ctx context.Context) error { return daemon.Detach(ctx, list[0], client.DetachRequest{Slot: slot}) }); err != nil {
 				return err
 			}
 			if disk := specs.AddressIn(v.VM, slot); site.IsReplicated(disk) {
@@ -163,14 +158,16 @@ func detachCommand() *cobra.Command {
 			}
 			return nil
 		})
-	c.Long = "Unmount the disk in the guest first. A disk that the guest runs from, has mounted or is currently\n" +
-		"using is not detached. The data on the disk is kept, and its drive remains in the VM, empty."
-	c.Flags().BoolVar(&yes, "yes", false, "detach the disk even if the guest has it mounted")
+	c.Long = "Unmount the disk in the guest first. While the VM runs, the command asks for a yes unless the disk is\n" +
+		"blank or has only unmounted ext3 or ext4 file systems, because other formats do not record whether they\n" +
+		"are in use. The data on the disk is kept, and its drive remains in the VM, empty."
+	loss.add(c, "detach the disk even if the guest may have it mounted")
 	return c
 }
 
 func moveDiskCommand() *cobra.Command {
 	var leave, cancel bool
+	loss := gate{otherwise: "choose an empty disk"}
 	c := asking("move NAME SLOT DISK", "Move a disk of a running VM to another store, or convert it to or from a replicated disk", 1, 3, "the name of a VM, the number of its disk, and an nbd:// address or replicated",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			daemon := a.client()
@@ -185,11 +182,14 @@ func moveDiskCommand() *cobra.Command {
 				return usageError{fmt.Errorf("disk %s: give its number; the first one is 0", list[1])}
 			}
 			before, _ := daemon.VM(ctx, list[0])
-			task := a.waiter(c.ErrOrStderr(), older.DiskMove(daemon, before, slot))
-			err = task.run(ctx, leave, nil, func(ctx context.Context) error {
+			move, err := loss.pass(ctx, c, func(ctx context.Context) error {
 				return daemon.MoveDisk(ctx, list[0], client.DiskMoveRequest{Slot: slot, Disk: client.Disk(list[2])})
 			})
-			if err != nil || leave {
+			if err != nil {
+				return err
+			}
+			task := a.waiter(c.ErrOrStderr(), older.DiskMove(daemon, before, slot))
+			if err := task.run(ctx, leave, nil, move); err != nil || leave {
 				return err
 			}
 			if v, err := task.vm(ctx, list[0]); err == nil {
@@ -205,13 +205,14 @@ func moveDiskCommand() *cobra.Command {
 			return nil
 		})
 	c.Long = "Copies the disk while the guest uses it, whether or not the VM is protected. Writes then go to both\n" +
-		"disks until the VM's definition names the new disk, and only to the new disk after that. The\n" +
-		"previous contents of the new disk are lost. The old disk keeps the data that it had when the move\n" +
+		"disks until the VM's definition names the new disk, and only to the new disk after that. If the\n" +
+		"new disk has data, the command asks for a yes. The old disk keeps the data that it had when the move\n" +
 		"ended. If the primary fails during the copy, the disk stays where it was: run the command again.\n\n" +
 		"If the old or the new disk is replicated, the VM gets a new backup after the copy. The VM is\n" +
 		"unprotected until that backup has received the VM's memory and, if the new disk is replicated, its\n" +
 		"own copy of the disk."
 	c.Flags().BoolVar(&leave, "no-wait", false, "return without waiting; tandem events NAME shows the result")
+	loss.add(c, "overwrite the data on the new disk")
 	c.Flags().BoolVar(&cancel, "cancel", false, "cancel a move that is still copying")
 	return c
 }

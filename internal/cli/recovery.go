@@ -160,7 +160,7 @@ func declareDead(ctx context.Context, daemon *client.Client, hosts []string) err
 const leaveTime = time.Minute
 
 func clusterLeave() *cobra.Command {
-	var yes bool
+	var yes, force bool
 	c := asking("leave", "Make this host forget its cluster, so that it can join again", 0, 0, "no arguments",
 		func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
 			if !yes {
@@ -168,7 +168,14 @@ func clusterLeave() *cobra.Command {
 					"If other hosts stay in the cluster, run 'tandem cluster remove' on one of them first, or they may lose their quorum. Then add --yes")
 			}
 			daemon := a.client()
-			if err := daemon.Leave(ctx); err != nil {
+			request := ctx
+			if force {
+				request = client.Confirmed(ctx)
+			}
+			if err := daemon.Leave(request); client.NeedsConfirmation.Is(err) {
+				why, _ := client.Unconfirmed(err)
+				return fmt.Errorf("%s. Bring the missing voters back or remove this host with 'tandem cluster remove' first; add --force if the whole cluster is given up", why)
+			} else if err != nil {
 				return err
 			}
 			for end := time.Now().Add(leaveTime); ctx.Err() == nil && time.Now().Before(end); <-after() {
@@ -181,8 +188,10 @@ func clusterLeave() *cobra.Command {
 	c.Long = "The command needs no quorum, and changes only this host. Its disks and snapshots stay, and its\n" +
 		"membership is moved to the directory 'left' in its state directory. That replaces an earlier membership there.\n\n" +
 		"The other hosts are not told, and count this one as a lost voter. If they stay in the cluster, first stop this\n" +
-		"host's daemon, run 'tandem cluster remove NODE' on one of them, and start the daemon again."
+		"host's daemon, run 'tandem cluster remove NODE' on one of them, and start the daemon again. The command\n" +
+		"refuses if they need this host's vote for their quorum."
 	c.Flags().BoolVar(&yes, "yes", false, "confirm that this host leaves")
+	c.Flags().BoolVar(&force, "force", false, "leave even if the other machines lose their quorum")
 	return c
 }
 

@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -46,66 +45,15 @@ func listDisksCommand() *cobra.Command {
 }
 
 func deleteDiskCommand() *cobra.Command {
-	var yes bool
+	var loss gate
 	c := asking("delete DISK", "Delete all copies of a replicated disk that no VM uses", 1, 1, "a disk as tandem disk list names it",
-		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-			if !yes {
-				return usageError{fmt.Errorf("all data on %s would be lost: add --yes to delete it", list[0])}
-			}
-			return a.client().DeleteDisk(ctx, list[0])
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			return loss.do(ctx, c, func(ctx context.Context) error { return a.client().DeleteDisk(ctx, list[0]) })
 		})
 	c.Long = "A host that is down deletes its copy when it returns. Disks in a store are deleted with tandem store delete."
 	c.Example = "  tandem disk delete replicated:3f9c0a51d2e7 --yes"
-	c.Flags().BoolVar(&yes, "yes", false, "confirm that the data on the disk may be lost")
+	loss.add(c, "confirm that the data on the disk may be lost")
 	return c
-}
-
-// deletionTime is how long tandem delete waits for the VM's copies to end.
-const deletionTime = 20 * time.Second
-
-func deleteCommand() *cobra.Command {
-	var withDisks bool
-	c := asking("delete NAME", "Stop and delete a VM; its disks are kept unless --delete-disks is given", 1, 1, "the name of a VM",
-		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			daemon, remove := a.client(), a.client().Delete
-			if withDisks {
-				remove = daemon.DeleteWithDisks
-			}
-			v, _ := daemon.VM(ctx, list[0]) // if that fails, so does the deletion
-			if err := remove(ctx, list[0]); err != nil {
-				return err
-			}
-			tellFateOfDisks(c.ErrOrStderr(), v, withDisks)
-			// The deletion is stored, so it is no failure if it takes longer.
-			if _, err := daemon.Wait(ctx, list[0], client.UntilGone, deletionTime); err != nil {
-				fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: the deletion is stored, but the name may not be free yet: %v\n", err)
-			}
-			return nil
-		})
-	c.Long = "The command returns when the name is free again, or warns after " + deletionTime.String() + ".\n" +
-		"The VM is stopped as in a power cut. Its snapshots and its disks in stores or on shared devices always stay.\n" +
-		"Its replicated disks stay as files on the hosts, where tandem disk list shows them, unless --delete-disks is given."
-	c.Example = "  tandem delete db\n  tandem delete test --delete-disks"
-	c.Flags().BoolVar(&withDisks, "delete-disks", false, "also delete its replicated disks, on all hosts")
-	return c
-}
-
-// tellFateOfDisks says what has become of the data of a VM that was deleted.
-func tellFateOfDisks(w io.Writer, v client.VMInfo, deleted bool) {
-	disks := slices.Clone(v.Spec.Disks)
-	for _, d := range v.Detached {
-		disks = append(disks, client.Disk(d.Disk))
-	}
-	for _, disk := range disks {
-		switch address := disk.Address(); {
-		case site.IsReplicated(disk.Address()) && deleted:
-			fmt.Fprintf(w, "The data on %s is being deleted. A host that is down deletes its copy when it returns.\n", address)
-		case site.IsReplicated(disk.Address()):
-			tellKept(w, address)
-		case site.IsShared(address):
-			fmt.Fprintf(w, "The data on %s is kept.\n", address)
-		}
-	}
 }
 
 // tellKept says that a replicated disk still takes space although no VM uses it.

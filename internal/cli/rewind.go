@@ -54,6 +54,11 @@ func (r *rewindFlags) run(ctx context.Context, c *cobra.Command, a *asks, vm str
 	if err != nil || r.leave {
 		return err
 	}
+	if job.Started {
+		if err := awaitRunning(ctx, c.ErrOrStderr(), a.client(), job.VM, 0); err != nil {
+			return err
+		}
+	}
 	return a.print(c.OutOrStdout(), job, func(w io.Writer) {
 		how := map[bool]string{true: "with its memory", false: "with its disks only"}[job.Resumes]
 		fmt.Fprintf(w, "%s is as %s was at %s, %s (hashes compared: %d)\n", job.VM, vm, exactTime(job.Time), how, job.Checks)

@@ -19,10 +19,17 @@ func snapshotCommand() *cobra.Command {
 	c := &cobra.Command{Use: "snapshot", Short: "Create, restore and manage snapshots of VMs"}
 	group(c)
 	c.AddCommand(takeSnapshotCommand(), listSnapshotsCommand(), restoreSnapshotCommand(), scheduleCommand(), exportSnapshotCommand(), importSnapshotCommand(),
-		asking("delete NAME SNAPSHOT", "Delete a snapshot of a VM from all hosts", 2, 2, "the name of a VM and of its snapshot",
-			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-				return a.client().DeleteSnapshot(ctx, list[0], list[1])
-			}))
+		deleteSnapshotCommand())
+	return c
+}
+
+func deleteSnapshotCommand() *cobra.Command {
+	var loss gate
+	c := asking("delete NAME SNAPSHOT", "Delete a snapshot of a VM from all hosts", 2, 2, "the name of a VM and of its snapshot",
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			return loss.do(ctx, c, func(ctx context.Context) error { return a.client().DeleteSnapshot(ctx, list[0], list[1]) })
+		})
+	loss.add(c, "confirm that the snapshot may be lost")
 	return c
 }
 
@@ -51,25 +58,31 @@ func takeSnapshotCommand() *cobra.Command {
 }
 
 func restoreSnapshotCommand() *cobra.Command {
-	var q client.RestoreSnapshotRequest
+	q := client.RestoreSnapshotRequest{Stop: true}
+	loss := gate{otherwise: "copy the snapshot to a new VM with tandem clone --snapshot"}
 	var leave bool
 	c := asking("restore NAME SNAPSHOT", "Roll a VM back to a snapshot", 2, 2, "the name of a VM and of its snapshot",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &list[0]))
-			if err := task.ask(ctx, func(ctx context.Context) error { return a.client().RestoreSnapshot(ctx, list[0], list[1], q) }); err != nil {
+			before, _ := a.client().VM(ctx, list[0]) // if that fails, so does the request
+			restore, err := loss.pass(ctx, c, func(ctx context.Context) error { return a.client().RestoreSnapshot(ctx, list[0], list[1], q) })
+			if err != nil {
 				return err
 			}
-			return awaitDisks(ctx, c, a, task, leave, list[0])
+			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &list[0]))
+			if err := task.ask(ctx, restore); err != nil {
+				return err
+			}
+			return awaitDisks(ctx, c, a, task, leave, list[0], before.Epoch)
 		})
 	c.Long = "Everything written since the snapshot is lost. The VM boots from the restored disks, as after a\n" +
 		"power cut at the moment of the snapshot. With --resume it instead continues the programs that were\n" +
 		"running, on a host that has the snapshot.\n\n" +
 		"Each disk is restored wherever it has moved since. If one is no longer attached, --other-disks must\n" +
 		"say what to do with the disk that is in its drive now.\n\n" +
-		"A running VM requires --yes: it is stopped first, and is protected again afterwards. To leave the VM\n" +
-		"unchanged, use tandem clone --snapshot instead."
+		"The command asks for a yes. A running VM is stopped first, and is protected again afterwards. To leave\n" +
+		"the VM unchanged, use tandem clone --snapshot instead."
 	c.Example = "  tandem snapshot restore web 20261217-174512.123 --yes\n  tandem snapshot restore web 20261217-174512.123 --yes --resume"
-	c.Flags().BoolVar(&q.Stop, "yes", false, "power off a running VM and start it again from the snapshot")
+	loss.add(c, "accept the loss of all later writes; a running VM is powered off, and started again from the snapshot")
 	c.Flags().BoolVar(&q.Start, "start", false, "start the VM afterwards, even if it was off")
 	c.Flags().StringVar((*string)(&q.OtherDisks), "other-disks", "", "keep or overwrite a disk that has replaced one of the snapshot's disks in its drive")
 	c.Flags().BoolVar(&q.Resume, "resume", false, "resume from the snapshot's memory instead of booting")

@@ -52,21 +52,25 @@ func importSnapshotCommand() *cobra.Command {
 				if err := task.waitUnless(ctx, false, nil); err != nil {
 					return err
 				}
-				warnIfDown(ctx, c.ErrOrStderr(), a.client(), done.VM)
+			}
+			if done.Created && q.Start {
+				if err := awaitRunning(ctx, c.ErrOrStderr(), a.client(), done.VM, 0); err != nil {
+					return err
+				}
 			}
 			return a.print(c.OutOrStdout(), done, func(w io.Writer) { describeImport(w, done, q.Start) })
 		})
 	c.Long = "If the cluster has no VM of that name, the VM is created as it was, with new disks that hold what the snapshot's\n" +
 		"disks held. An existing VM is not changed: it gets one more snapshot, which you can restore or clone.\n\n" +
-		"Nothing is kept unless the whole stream is valid. A new VM gets the network that the stream names, so give --network\n" +
-		"for a stream that you do not trust. Without FILE, or with -, the stream is read from standard input."
+		"Nothing is kept unless the whole stream is valid. Under its old name, the VM gets the network that the stream names, so give\n" +
+		"--network for a stream that you do not trust. Without FILE, or with -, the stream is read from standard input."
 	c.Example = "  tandem snapshot import web.snapshot --start\n" +
 		"  restic dump latest web.snapshot | tandem snapshot import --name trial --network none\n" +
 		"  tandem snapshot import web.snapshot --verify"
 	f := c.Flags()
 	f.StringVar(&q.Name, "name", "", "name of the VM; default: the name it had")
 	f.StringArrayVar(&disks, "disk", nil, "'replicated' (the default) or the nbd:// address of a disk to create, for each disk in order; may be repeated")
-	f.StringArrayVar(&q.Networks, "network", nil, "network of the new VM, as for tandem create; may be repeated; default: those it had")
+	f.StringArrayVar(&q.Networks, "network", nil, "network of the new VM, as for tandem create; may be repeated; default: none under another name, else those it had")
 	f.BoolVar(&ft, "ft", false, "protect the new VM with a backup; default: the setting it had")
 	f.BoolVar(&q.Start, "start", false, "start the new VM once its disks are filled")
 	f.BoolVar(&verifyOnly, "verify", false, "only check that the stream is complete and undamaged; needs no cluster")

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,11 +16,16 @@ import (
 )
 
 func listSnapshotsCommand() *cobra.Command {
-	return asking("list NAME", "List the snapshots of a VM, and the hosts that have them", 1, 1, "the name of a VM",
+	var former bool
+	c := asking("list NAME", "List the snapshots of a VM, and the hosts that have them", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			all, err := a.client().Snapshots(ctx, list[0])
+			all, err := a.client().AllSnapshots(ctx, list[0])
 			if err != nil {
 				return err
+			}
+			if isFormer := func(s client.SnapshotInfo) bool { return s.Former }; !former && slices.ContainsFunc(all, isFormer) {
+				all = slices.DeleteFunc(all, isFormer)
+				fmt.Fprintf(c.ErrOrStderr(), "tandem: an earlier VM called %s has left snapshots, which --former lists too\n", list[0])
 			}
 			hosts, _ := a.client().Nodes(ctx) // the list is useful without this
 			for _, h := range hosts {
@@ -29,6 +35,8 @@ func listSnapshotsCommand() *cobra.Command {
 			}
 			return a.print(c.OutOrStdout(), all, func(w io.Writer) { printSnapshots(w, all) })
 		})
+	c.Flags().BoolVar(&former, "former", false, "also list the snapshots of deleted VMs that had this name")
+	return c
 }
 
 func printSnapshots(w io.Writer, all []client.SnapshotInfo) {
@@ -45,6 +53,8 @@ func snapshotNote(s client.SnapshotInfo) string {
 		return share(s.Progress)
 	case s.State != client.SnapshotWhole:
 		return s.Error
+	case s.Former:
+		return "of an earlier VM of this name"
 	case s.Temporary:
 		return "temporary, for a clone"
 	case len(s.Hosts) > 1:

@@ -14,6 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cli/assemble"
+	"tandem/internal/cluster/node/diskuse"
 	"tandem/internal/host/nbd"
 )
 
@@ -101,11 +102,11 @@ func storeResizeCommand() *cobra.Command {
 }
 
 func storeDeleteCommand() *cobra.Command {
-	var yes bool
+	var loss gate
 	var daemon asks
 	c := aboutDisk("delete DISK", "Delete a disk and all its data from a store",
-		"Deletes an unused disk from the store's --dir. If the disk belongs to a VM, even one that is off,\n"+
-			"--yes is required. On a host of a cluster, the disk of a VM with deletion protection is refused.",
+		"Deletes an unused disk from the store's --dir. If the disk has data or belongs to a VM, the command\n"+
+			"asks for a yes. On a host of a cluster, the disk of a VM with deletion protection is refused.",
 		"  tandem store delete nbd://10.0.0.5/data", 1, 1, "the nbd:// address of a disk",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
 			d, owner, err := look(ctx, list[0])
@@ -115,15 +116,20 @@ func storeDeleteCommand() *cobra.Command {
 			if err := checkUnprotected(ctx, daemon.client(), list[0], owner); err != nil {
 				return err
 			}
-			if owner.Known() && !yes {
-				return usageError{fmt.Errorf("disk %s belongs to the VM %s, which cannot start without it: add --yes to delete it anyway", list[0], owner.VM)}
+			if owner.Known() {
+				err = loss.accept(ctx, c, fmt.Sprintf("disk %s belongs to the VM %s, which cannot start without it", list[0], owner.VM))
+			} else if why := diskuse.WhyNotEmpty(ctx, list[0]); why != "" {
+				err = loss.accept(ctx, c, fmt.Sprintf("disk %s %s, which would be lost", list[0], why))
+			}
+			if err != nil {
+				return err
 			}
 			if err := nbd.Remove(ctx, list[0], owner.User); err != nil {
 				return err
 			}
 			return o.print(c.OutOrStdout(), d, func(w io.Writer) { fmt.Fprintf(w, "%s is deleted\n", list[0]) })
 		})
-	c.Flags().BoolVar(&yes, "yes", false, "delete the disk even if it belongs to a VM")
+	loss.add(c, "delete the disk even if it has data or belongs to a VM")
 	daemon.addRun(c)
 	return c
 }

@@ -43,7 +43,7 @@ func vmCommands() []*cobra.Command {
 	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), verifyDiskCommand(), listDisksCommand(), deleteDiskCommand(), acceptDriveCommand())
 	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, cdromCommand(), linkCommand(), snapshotCommand(), archiveCommand(), rewindCommand(), taskCommand(),
 		startCommand(),
-		change("stop", "Power off a VM immediately, without shutting down the guest", client.VMChange{Power: &no}),
+		stopCommand(),
 		deleteCommand(),
 		moveCommand("migrate", "Move a running VM to another host (live migration)", "The VM is copied to the target host, unless it has a backup there, and that copy takes over. Network\n"+
 			"connections stay open.\n\n"+
@@ -60,7 +60,7 @@ func createCommand() *cobra.Command {
 	s := &q.Spec
 	var diskSize string
 	var drives uint8
-	var dry bool
+	var dry, leave bool
 	var wait portWait
 	c := asking("create NAME", "Create a VM in the cluster", 1, 1, "a name",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
@@ -128,9 +128,12 @@ func createCommand() *cobra.Command {
 			warnOfSinglePoints(ctx, c, a, q.Name)
 			printWarnings(ctx, c.ErrOrStderr(), a.client(), q.Name, began)
 			if t, _ := task.view(ctx); task.id != "" || t.State != client.TaskDone {
-				if err := awaitDisks(ctx, c, a, task, false, q.Name); err != nil {
-					return err
-				}
+				err = awaitDisks(ctx, c, a, task, leave, q.Name, 0)
+			} else if q.Start && !leave {
+				err = awaitRunning(ctx, c.ErrOrStderr(), a.client(), q.Name, 0)
+			}
+			if err != nil {
+				return err
 			}
 			return wait.await(ctx, c.OutOrStdout(), a, q.Name)
 		})
@@ -151,6 +154,7 @@ func createCommand() *cobra.Command {
 	f.StringVar(&diskSize, "disk-size", "", "size of the disks that are created, replicated or in a store; the first one is filled from the image")
 	f.BoolVar(&q.FT, "ft", false, "enable fault tolerance: run a backup that can take over at any moment")
 	f.BoolVar(&q.Start, "start", false, "start the VM immediately")
+	f.BoolVar(&leave, "no-wait", false, "return without waiting for the disks and the start; tandem info NAME shows the progress")
 	wait.add(f)
 	return c
 }

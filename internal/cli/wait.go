@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,27 +81,30 @@ func (p *portWait) reach(ctx context.Context, a *asks, v client.VMInfo) error {
 func startCommand() *cobra.Command {
 	var wait portWait
 	var stale staleStart
+	var leave bool
 	c := asking("start NAME", "Start a VM", 1, 1, "the name of a VM", func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 		daemon := a.client()
+		before, unknown := daemon.VM(ctx, list[0]) // one of two servers can start a VM without a quorum
 		if wait.port != 0 {
-			v, err := daemon.VM(ctx, list[0])
-			if err == nil {
-				err = wait.check(vmspec.FirstCard(v.Spec))
-			}
-			if err != nil {
+			if err := cmp.Or(unknown, wait.check(vmspec.FirstCard(before.Spec))); err != nil {
 				return err
 			}
 		}
 		if err := stale.start(ctx, c.ErrOrStderr(), daemon, list[0]); err != nil {
 			return err
 		}
-		warnIfDown(ctx, c.ErrOrStderr(), daemon, list[0])
+		if !leave && wait.port == 0 {
+			return awaitRunning(ctx, c.ErrOrStderr(), daemon, list[0], before.Epoch)
+		}
 		return wait.await(ctx, c.OutOrStdout(), a, list[0])
 	})
-	c.Long = "A VM with replicated disks starts only on a host whose copy of them is current. If that host is\n" +
+	c.Long = "The command returns when the VM runs. If the VM can't start, the command fails with the cause, and the\n" +
+		"order stays stored.\n\n" +
+		"A VM with replicated disks starts only on a host whose copy of them is current. If that host is\n" +
 		"permanently lost, --from-stale starts the VM from an older copy. The command first reports what\n" +
 		"would be lost, and does nothing without --yes."
 	wait.add(c.Flags())
 	stale.add(c)
+	c.Flags().BoolVar(&leave, "no-wait", false, noWaitHelp)
 	return c
 }

@@ -78,7 +78,7 @@ func (w *world) recoverOn(host string, chooseCopy bool) error {
 	w.accepted = true
 	return m.Ask(func(ctx context.Context, api *client.Client) error {
 		if w.isMember(ctx, api) {
-			if err := api.Leave(ctx); err != nil {
+			if err := api.Leave(client.Confirmed(ctx)); err != nil {
 				return err
 			}
 		}

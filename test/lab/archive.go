@@ -59,7 +59,7 @@ func (l *Lab) Count(host, vm, command string) int {
 func (l *Lab) Discard(host, vm string) {
 	l.T.Helper()
 	l.Ask(host, "stop", vm)
-	l.Ask(host, "delete", vm, "--delete-disks")
+	l.Ask(host, "delete", vm, "--delete-disks", "--yes")
 }
 
 // Span is the time in which something has happened.

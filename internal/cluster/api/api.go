@@ -67,6 +67,10 @@ type Route struct {
 	Scoped *ScopeRule
 	// Exports says that the JSON of a GET route holds users' data, so that the audit trail records who has asked for it.
 	Exports bool
+	// Destroys says that Do calls Gate. The route then takes force=yes, and has a twin for dry runs.
+	Destroys bool
+
+	dry bool // it is that twin
 }
 
 // Server serves routes.
@@ -89,6 +93,11 @@ func New(routes []Route, pages http.Handler, find func(id string) (client.Token,
 		{Pattern: "DELETE /v1/session", Serve: deleteSession},
 	}, routes...)
 	for _, r := range s.routes {
+		if r.Destroys {
+			dry := r.dryRun()
+			s.mux.HandleFunc(dry.Pattern, s.handler(dry.gated()))
+			r = r.gated()
+		}
 		s.mux.HandleFunc(r.Pattern, s.handler(r))
 	}
 	s.mux.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {

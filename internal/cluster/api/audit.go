@@ -52,6 +52,8 @@ func (r Route) AuditKind() client.AuditKind {
 	switch {
 	case path == sessionPath:
 		return "" // postSession records the login itself.
+	case r.dry:
+		return ""
 	case method != http.MethodGet:
 		return client.AuditChange
 	case r.Exports, r.Serve != nil && r.Role >= client.Operate:

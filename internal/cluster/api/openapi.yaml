@@ -516,6 +516,7 @@ paths:
     post:
       tags: [cluster]
       summary: Make this host forget its cluster, and keep its disks and snapshots
+      parameters: [{$ref: "#/components/parameters/force"}]
       description: The answer means that the order is stored. The daemon then closes its connections and starts afresh. The host has left when /v1/info on its socket has no name.
       x-role: admin
       responses:
@@ -693,7 +694,7 @@ paths:
       tags: [vms]
       summary: Stop and delete a VM; its disks are kept unless disks=delete is given
       x-role: admin
-      parameters: [{name: disks, in: query, schema: {type: string, enum: [keep, delete]}, description: delete removes its replicated disks from all hosts}]
+      parameters: [{name: disks, in: query, schema: {type: string, enum: [keep, delete]}, description: delete removes its replicated disks from all hosts}, {$ref: "#/components/parameters/force"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
@@ -941,10 +942,10 @@ paths:
   /v1/vms/{name}/detach:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
-      parameters: [{$ref: "#/components/parameters/key"}]
+      parameters: [{$ref: "#/components/parameters/key"}, {$ref: "#/components/parameters/force"}]
       tags: [vms]
       summary: Detach a disk from a VM, running or not
-      description: The data on the disk is kept. The guest must have unmounted the disk.
+      description: The data on the disk is kept. A disk that the guest may be using needs `force`.
       x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/DetachRequest"}}}}
       responses:
@@ -1005,9 +1006,10 @@ paths:
     post:
       tags: [vms]
       summary: Move a disk of a running VM to other storage
+      parameters: [{$ref: "#/components/parameters/force"}]
       description: |
         Returns when the move has started. The disk is copied while the guest uses it, and then the VM's definition names
-        the new disk. The previous contents of the new disk are lost.
+        the new disk. A new disk that has data needs `force`.
       x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/DiskMoveRequest"}}}}
       responses:
@@ -1051,6 +1053,7 @@ paths:
   /v1/vms/{name}/snapshots:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
+      parameters: [{name: former, in: query, schema: {type: string, enum: ["yes"]}, description: also list the snapshots of deleted VMs that had this name}]
       tags: [vms]
       summary: List the snapshots of a VM
       description: Lists the snapshots on all reachable hosts, the oldest first. It includes a snapshot that is being taken, or the latest one if that failed.
@@ -1073,6 +1076,7 @@ paths:
     delete:
       tags: [vms]
       summary: Delete a snapshot
+      parameters: [{$ref: "#/components/parameters/force"}]
       x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -1084,9 +1088,10 @@ paths:
     post:
       tags: [vms]
       summary: Roll a VM back to a snapshot
+      parameters: [{$ref: "#/components/parameters/force"}]
       description: |
         Returns when the restore has started. The VM's `filling` shows the progress, and is absent afterwards. Everything
-        written since the snapshot is lost. A running VM needs `stop`, or the status is 409; it is started again afterwards.
+        written since the snapshot is lost, which needs `force` or `stop`. A running VM needs `stop`, or the status is 409; it is started again afterwards.
       x-role: admin
       requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/RestoreSnapshotRequest"}}}}
       responses:
@@ -1480,6 +1485,7 @@ paths:
     delete:
       tags: [vms]
       summary: Delete all copies of a replicated disk that is in no drive
+      parameters: [{$ref: "#/components/parameters/force"}]
       x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -1518,6 +1524,13 @@ components:
     cookie: {type: apiKey, in: cookie, name: __Host-tandem}
     certificate: {type: mutualTLS}
   parameters:
+    force:
+      name: force
+      in: query
+      schema: {type: string, enum: ["yes"]}
+      description: |
+        Accepts what the request destroys. Without it, such a request gets 409 with the code needs-confirmation and a text that names the loss.
+        The same request below /v1/dry-run instead of /v1 changes nothing, and answers with an object whose list `lost` has the losses.
     name: {name: name, in: path, required: true, schema: {type: string}}
     archive: {name: archive, in: query, schema: {type: string}, description: "The default is the VM's archive, or else the only one."}
     branch: {name: branch, in: query, schema: {type: string}, description: "It is needed where several branches have the time."}

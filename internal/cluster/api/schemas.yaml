@@ -210,7 +210,7 @@
         "snapshot": {"type":"string","description":"the snapshot whose disks the clone gets; by default it gets the disks as they are now"}
         "start": {"type":"boolean","description":"start the clone when its disks are complete"}
         "ft": {"type":"boolean","description":"the default is the original VM's setting"}
-        "networks": {"items":{"type":"string"},"type":"array","description":"the clone's network cards; by default it gets new cards on the original's networks"}
+        "networks": {"items":{"type":"string"},"type":"array","description":"the clone's network cards; by default they have no cable, or are on the original's networks if that is a template"}
         "append": {"type":"string","description":"the clone's kernel command line; by default that of the original, without a fixed address"}
     ClusterOptions:
       type: object
@@ -333,7 +333,7 @@
       required: ["slot","disk"]
       properties:
         "slot": {"type":"integer","description":"The first disk is 0"}
-        "disk": {"type":"string","description":"nbd://HOST:PORT/EXPORT, whose contents are lost, or replicated"}
+        "disk": {"type":"string","description":"nbd://HOST:PORT/EXPORT, whose contents are lost and must be confirmed, or replicated"}
     DiskUse:
       type: object
       description: "DiskUse is the answer to the question whether a disk can be detached safely."
@@ -875,7 +875,7 @@
       type: object
       description: "RestoreSnapshotRequest has a VM's disks hold what they held in a snapshot."
       properties:
-        "stop": {"type":"boolean","description":"power the VM off immediately if it is running"}
+        "stop": {"type":"boolean","description":"power the VM off immediately if it is running; this also confirms the loss of the later writes"}
         "start": {"type":"boolean","description":"start the VM afterwards, even if it was off"}
         "resume": {"type":"boolean","description":"Resume has the VM go on with what was running then: with the snapshot's memory, and no boot."}
         "other_disks": {"type":"string","enum":["keep","overwrite"],"description":"OtherDisks is needed if the snapshot has a disk that is no longer attached to the VM."}
@@ -995,6 +995,7 @@
         "copying_to": {"type":"string","description":"The host that is making the second copy."}
         "copy_error": {"type":"string","description":"Why only one host has it."}
         "temporary": {"type":"boolean","description":"It was taken for a clone, is not copied, and is deleted when the clone is made."}
+        "former": {"type":"boolean","description":"It is of an earlier VM of the same name."}
     Spec:
       type: object
       description: "Spec is a VM's hardware and where it may run."
@@ -1175,6 +1176,7 @@
         "disk_changes": {"items":{"$ref":"#/components/schemas/DiskChange"},"type":"array","description":"the latest changes, the oldest first"}
         "hardware_changes": {"items":{"$ref":"#/components/schemas/HardwareChange"},"type":"array","description":"The latest changes of disks, discs, links and the memory target; the last one is pending unless it is done or has an error."}
         "requests": {"items":{"type":"string"},"type":"array","description":"digests of the latest requests that had an Idempotency-Key"}
+        "former_snapshots": {"items":{"type":"string"},"type":"array","description":"that earlier VMs of this name had left when it was created"}
         "protected": {"type":"boolean"}
         "status": {"type":"string","description":"`protected`, or `not protected: ` and the reason"}
         "detail": {"type":"string"}

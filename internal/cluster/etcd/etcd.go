@@ -17,6 +17,7 @@
 //	/tandem/availability/VM/DAY availability.Day: when the VM has served, for five years
 //	/tandem/tokens/HASH         a secret that lets a host join, by a lease
 //	/tandem/api-tokens/ID       APIToken: what a token of the API allows, by a lease if it expires
+//	/tandem/revoked-tokens/ID   empty: that token was revoked
 //	/tandem/trust/ca            Trust: the CAs by which nodes know each other
 //	/tandem/progress/NODE       Progress: how far its replicated disks have been written
 //	/tandem/fences/NODE       changes when writes of NODE that got no answer must no longer be applied

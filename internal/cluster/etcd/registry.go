@@ -441,19 +441,31 @@ func (c *Client) PutAPIToken(ctx context.Context, t client.APIToken) error {
 		}
 		opts = append(opts, clientv3.WithLease(lease.ID))
 	}
-	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours()}, []clientv3.Op{clientv3.OpPut(root+"api-tokens/"+t.ID, encode(t), opts...)}, nil)
-	if err == nil && !resp.Succeeded {
-		err = ErrForgot
+	revoked := revokedKey + t.ID
+	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), clientv3.Compare(clientv3.ModRevision(revoked), "=", 0)},
+		[]clientv3.Op{clientv3.OpPut(root+"api-tokens/"+t.ID, encode(t), opts...)}, []clientv3.Op{clientv3.OpGet(revoked)})
+	switch {
+	case err != nil || resp.Succeeded:
+		return err
+	case len(ranged(resp, 0).Kvs) > 0:
+		return ErrRevoked
 	}
-	return err
+	return ErrForgot
 }
+
+// revokedKey has an empty record for each token that was revoked, so that no cluster backup brings the token back.
+const revokedKey = root + "revoked-tokens/"
+
+// ErrRevoked says that a token can't be stored again.
+var ErrRevoked = errors.New("the token was revoked")
 
 // DropAPIToken revokes a token, and reports whether there was one.
 func (c *Client) DropAPIToken(ctx context.Context, id string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	key := root + "api-tokens/" + id
-	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), clientv3.Compare(clientv3.ModRevision(key), ">", 0)}, []clientv3.Op{clientv3.OpDelete(key)}, nil)
+	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), clientv3.Compare(clientv3.ModRevision(key), ">", 0)},
+		[]clientv3.Op{clientv3.OpDelete(key), clientv3.OpPut(revokedKey+id, "{}")}, nil)
 	if err != nil {
 		return false, err
 	}

@@ -162,9 +162,9 @@ func TestDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d.refused(d.RestoreSnapshot(ctx, "shop", "20260102-030405.000", client.RestoreSnapshotRequest{}), "there is no snapshot")
-	d.refused(d.RestoreSnapshot(ctx, "shop", name, client.RestoreSnapshotRequest{Resume: true}), "while the VM was off")
-	if err := d.RestoreSnapshot(ctx, "shop", name, client.RestoreSnapshotRequest{}); err != nil {
+	d.refused(d.RestoreSnapshot(client.Confirmed(ctx), "shop", "20260102-030405.000", client.RestoreSnapshotRequest{}), "there is no snapshot")
+	d.refused(d.RestoreSnapshot(client.Confirmed(ctx), "shop", name, client.RestoreSnapshotRequest{Resume: true}), "while the VM was off")
+	if err := d.RestoreSnapshot(client.Confirmed(ctx), "shop", name, client.RestoreSnapshotRequest{}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("shop", "snapshot")

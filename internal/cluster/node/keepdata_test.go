@@ -89,19 +89,19 @@ func TestRestoreKeepsOtherDisk(t *testing.T) {
 	data := filepath.Join(d.dir, "data.raw")
 	d.must(os.WriteFile(data, whole("then", 2<<20), 0o600))
 	name := d.snapshot("db", "a")
-	d.must(d.RestoreSnapshot(ctx, "db", name, client.RestoreSnapshotRequest{})) // so that the store knows whose disk it is
+	d.must(d.RestoreSnapshot(client.Confirmed(ctx), "db", name, client.RestoreSnapshotRequest{})) // so that the store knows whose disk it is
 	d.filled("db")
 	d.must(os.WriteFile(data, whole("later", 2<<20), 0o600),
 		d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), d.Attach(ctx, "db", client.AttachRequest{Disk: vmspec.Replicated, Bytes: 2 << 20}))
 	other := diskFile(d.state, "db", string(d.filled("db").Spec.Disks[1]))
 	d.must(os.WriteFile(other, whole("other", 2<<20), 0o600))
-	d.refused(d.RestoreSnapshot(ctx, "db", name, client.RestoreSnapshotRequest{}), "a different disk")
+	d.refused(d.RestoreSnapshot(client.Confirmed(ctx), "db", name, client.RestoreSnapshotRequest{}), "a different disk")
 
-	d.must(d.RestoreSnapshot(ctx, "db", name, client.RestoreSnapshotRequest{OtherDisks: client.KeepOtherDisks}))
+	d.must(d.RestoreSnapshot(client.Confirmed(ctx), "db", name, client.RestoreSnapshotRequest{OtherDisks: client.KeepOtherDisks}))
 	d.filled("db")
 	d.fileHolds(data, "later")
 
-	d.must(d.Attach(ctx, "db", client.AttachRequest{Disk: client.Disk(d.at + "data")}), d.RestoreSnapshot(ctx, "db", name, client.RestoreSnapshotRequest{}))
+	d.must(d.Attach(ctx, "db", client.AttachRequest{Disk: client.Disk(d.at + "data")}), d.RestoreSnapshot(client.Confirmed(ctx), "db", name, client.RestoreSnapshotRequest{}))
 	d.filled("db")
 	d.fileHolds(data, "then")
 	d.fileHolds(other, "other")
@@ -116,7 +116,7 @@ func TestFailedRestoreKeepsData(t *testing.T) {
 	root := diskFile(d.state, "db", string(d.filled("db").Spec.Disks[0]))
 	d.must(os.WriteFile(root, whole("now", 2<<20), 0o600), os.Remove(filepath.Join(d.dir, "data.raw")))
 
-	d.must(d.RestoreSnapshot(ctx, "db", name, client.RestoreSnapshotRequest{Start: true}))
+	d.must(d.RestoreSnapshot(client.Confirmed(ctx), "db", name, client.RestoreSnapshotRequest{Start: true}))
 	if v := d.filled("db"); v.Filling == nil || !v.Filling.Intact || v.Power {
 		t.Errorf("after a failure at the second disk: %+v, power %v", v.Filling, v.Power)
 	}
@@ -139,7 +139,7 @@ func TestNoRoom(t *testing.T) { // not parallel: it changes the reserve
 	before, reserve := d.filled("db"), snapshot.SmallReserve
 	snapshot.SmallReserve = snapshot.Reserve{Percent: 200, Limit: 1 << 62}
 	defer func() { snapshot.SmallReserve = reserve }()
-	d.refused(d.RestoreSnapshot(ctx, "db", name, client.RestoreSnapshotRequest{}), "a has no room")
+	d.refused(d.RestoreSnapshot(client.Confirmed(ctx), "db", name, client.RestoreSnapshotRequest{}), "a has no room")
 	d.refused(d.Clone(ctx, "db", client.CloneRequest{Name: "shop"}), "a has no room")
 	if list, err := d.VMs(ctx); err != nil || len(list) != 1 || list[0].Filling != nil || list[0].Revision != before.Revision || list[0].Epoch != before.Epoch {
 		t.Errorf("%+v, %v", list, err)
@@ -234,7 +234,7 @@ func TestGenerationID(t *testing.T) {
 	if clone, same := d.filled("shop").GenerationID, d.filled("db").GenerationID; clone == "" || clone == first || same != first {
 		t.Errorf("the ID was %q; after a clone it is %q, and the clone has %q", first, same, clone)
 	}
-	d.must(d.RestoreSnapshot(ctx, "db", taken, client.RestoreSnapshotRequest{}))
+	d.must(d.RestoreSnapshot(client.Confirmed(ctx), "db", taken, client.RestoreSnapshotRequest{}))
 	if restored := d.filled("db").GenerationID; restored == "" || restored == first {
 		t.Errorf("the ID was %q, and is %q after a restore", first, restored)
 	}

@@ -9,6 +9,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/records"
 )
 
 // A host leaves its cluster by setting aside the files that make it a member. Its disks and snapshots stay. The daemon's parts
@@ -38,6 +39,9 @@ func (n *Node) leave(ctx context.Context) (struct{}, error) {
 	if here := n.reporter.VMsHere(); len(here) > 0 {
 		return struct{}{}, api.Refuse("a copy of %s runs on this host: move it with tandem cluster evacuate, or shut the VM down first", here[0].Name)
 	}
+	if err := api.Gate(ctx, lossOfQuorum(n.records.Votes(), n.records.Self())...); err != nil {
+		return struct{}{}, err
+	}
 	if err := etcd.WriteFile(filepath.Join(n.local.State, local.LeavingFile), nil, 0o600); err != nil {
 		return struct{}{}, err
 	}
@@ -46,4 +50,17 @@ func (n *Node) leave(ctx context.Context) (struct{}, error) {
 		context.AfterFunc(ctx, n.restart) // when the handler has returned
 	}
 	return struct{}{}, nil
+}
+
+// lossOfQuorum names the quorum of the other machines, if they have one now and need this host's vote for it.
+func lossOfQuorum(votes records.Votes, self string) []string {
+	othersHeard := false
+	for name, heard := range votes.Present {
+		othersHeard = othersHeard || heard && name != self
+	}
+	const nobody = ""
+	if !othersHeard || !votes.Survives(nobody) || votes.Survives(self) {
+		return nil
+	}
+	return []string{"the other machines would lose their quorum without " + self + ", and no VM could start or fail over"}
 }

@@ -44,7 +44,7 @@ func TestDeletionProtection(t *testing.T) {
 	protect := func(on string) error {
 		return d.ChangeVM(ctx, "db", client.VMChange{Settings: client.Changes{"deletion_protection": []byte(on)}})
 	}
-	d.must(d.RestoreSnapshot(ctx, "db", taken, client.RestoreSnapshotRequest{})) // so that the store knows whose disk it is
+	d.must(d.RestoreSnapshot(client.Confirmed(ctx), "db", taken, client.RestoreSnapshotRequest{})) // so that the store knows whose disk it is
 	d.filled("db")
 	d.must(protect("true"), d.Clone(ctx, "db", client.CloneRequest{Name: "shop", Disks: registry.Disks([]string{vmspec.Replicated, vmspec.Replicated, d.at + "copy"})}))
 	d.filled("shop")
@@ -61,14 +61,14 @@ func TestDeletionProtection(t *testing.T) {
 	_, imported := d.ImportSnapshot(ctx, exported, client.ImportRequest{Name: "new", Disks: []client.Disk{stored}})
 	_, rewound := d.Rewind(ctx, "db", client.RewindRequest{Yes: true})
 	answers := map[string][]error{
-		"DELETE /v1/vms/{name}":                            {d.Delete(ctx, "db"), d.DeleteWithDisks(ctx, "db")},
-		"DELETE /v1/disks/{disk}":                          {d.DeleteDisk(ctx, detached)},
+		"DELETE /v1/vms/{name}":                            {d.Delete(ctx, "db"), d.DeleteWithDisks(client.Confirmed(ctx), "db")},
+		"DELETE /v1/disks/{disk}":                          {d.DeleteDisk(client.Confirmed(ctx), detached)},
 		"POST /v1/vms":                                     {createWith(stored), createWith(client.Disk(detached))},
 		"POST /v1/vms/{name}/attach":                       {d.Attach(ctx, "web", client.AttachRequest{Disk: stored})},
 		"POST /v1/vms/{name}/clone":                        {d.Clone(ctx, "web", client.CloneRequest{Name: "new", Disks: []client.Disk{stored}})},
 		"POST /v1/vms/{name}/disk-move":                    {stores.Acquire(ctx, d.records(), "web", stored)}, // the route itself needs a running guest
 		"POST /v1/vms/{name}/rewind":                       {rewound},
-		"POST /v1/vms/{name}/snapshots/{snapshot}/restore": {d.RestoreSnapshot(ctx, "db", taken, client.RestoreSnapshotRequest{})},
+		"POST /v1/vms/{name}/snapshots/{snapshot}/restore": {d.RestoreSnapshot(client.Confirmed(ctx), "db", taken, client.RestoreSnapshotRequest{})},
 		"POST /v1/snapshots/import":                        {imported},
 	}
 	for route, errs := range answers {

@@ -118,7 +118,7 @@ func TestSnapshotCopies(t *testing.T) {
 	_, stop = runDaemon(t, dir, "b") // which makes it compare at once
 	snapshotOn(t, d.Client, "web", "a", "b")
 	stop()
-	if err := d.DeleteSnapshot(ctx, "web", begun.Name); err != nil || len(snapshot.Names(ofB)) != 1 {
+	if err := d.DeleteSnapshot(client.Confirmed(ctx), "web", begun.Name); err != nil || len(snapshot.Names(ofB)) != 1 {
 		t.Fatalf("%v, and b has %q", err, snapshot.Names(ofB))
 	}
 	runDaemon(t, dir, "b")

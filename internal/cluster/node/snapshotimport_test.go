@@ -72,7 +72,7 @@ func TestExportImport(t *testing.T) {
 	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), client.ImportRequest{}); err != nil || done.Created || !done.Existed {
 		t.Errorf("a second import: %+v, %v", done, err)
 	}
-	if err := to.DeleteSnapshot(ctx, "web", name); err != nil {
+	if err := to.DeleteSnapshot(client.Confirmed(ctx), "web", name); err != nil {
 		t.Fatal(err)
 	}
 	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), client.ImportRequest{}); err != nil || done.Existed {

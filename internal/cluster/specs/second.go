@@ -36,6 +36,26 @@ func MakeSecond(v *client.VM, first string, networks []string) (warnings []strin
 	return warnings
 }
 
+// Unplug disconnects the cards of a copy of a VM. Its disks may hold the first VM's address, or the ID by which a DHCP server
+// knows that VM, and nothing outside the guest can rule that out. The warning says how to connect the copy.
+func Unplug(v *client.VM, first string) (warnings []string) {
+	var list []string
+	connected := false
+	for _, c := range CardsOf(*v) {
+		connected = connected || c.Kind() != nic.KindNone
+		c = c.On(nic.None{})
+		c.VLAN = 0
+		list = append(list, c.String())
+	}
+	if !connected {
+		return nil
+	}
+	hint := "--network " + strings.Join(v.Spec.Networks(), " --network ")
+	v.Spec.SetNetworks(list)
+	return []string{fmt.Sprintf("%s has no network, because its disks may hold the address of %s: change that at its console, and then connect it while it is off with tandem set %[1]s %[3]s",
+		v.Name, first, hint)}
+}
+
 // SecondCards returns the networks for a second VM that is made from an earlier state of the first. Its cards are connected to the
 // given networks, or to nothing. If it resumes from the first VM's memory, it must have the same cards with the same MAC addresses.
 func SecondCards(first client.VM, networks []string, resumes bool) (list []string) {

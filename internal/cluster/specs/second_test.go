@@ -8,6 +8,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/nic"
 )
 
 // A VM that is made from another gets none of its fixed addresses, and keeps the rest of its command line.
@@ -33,5 +34,21 @@ func TestMakeSecond(t *testing.T) {
 		if err := CheckCards(s, v); err == nil || !strings.Contains(err.Error(), "has the tap device db0") {
 			t.Errorf("the first VM's tap: %v", err)
 		}
+	}
+}
+
+// A copy keeps its cards, but none of them has a cable. The warning names the networks that it can be given.
+func TestUnplug(t *testing.T) {
+	v := client.VM{Name: "trial"}
+	v.Spec.SetNetworks([]string{"tap:trial0,bridge=br0,vlan=20", "switch:10.0.0.9:7077,model=e1000e"})
+	warnings := Unplug(&v, "db")
+	if cards := CardsOf(v); len(cards) != 2 || HasCard(v.Spec, nic.KindBridge) || cards[1].Kind() != nic.KindNone || cards[1].Model != "e1000e" {
+		t.Errorf("the copy has the cards %q", v.Spec.Networks())
+	}
+	if len(warnings) != 1 || !strings.Contains(warnings[0], "--network tap:trial0,bridge=br0,vlan=20 --network switch:") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+	if again := Unplug(&v, "db"); again != nil {
+		t.Errorf("a copy without a network gets the warnings %q", again)
 	}
 }

@@ -33,7 +33,7 @@ func TestManual(t *testing.T) {
 	c.followPage("operations.md")
 	c.followPage("snapshots.md")
 	c.Must(os.RemoveAll(c.Path("a", "home", "db.snapshot")))
-	c.Ask("a", "delete", "trial", "--delete-disks")
+	c.Ask("a", "delete", "trial", "--delete-disks", "--yes")
 	c.followPage("archive.md")
 	if pagetest.Updating() {
 		c.pictureTimeline()

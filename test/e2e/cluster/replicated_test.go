@@ -128,7 +128,7 @@ func TestReplicatedCopies(t *testing.T) {
 	c.Ask("a", "template", "db", "--undo")
 	c.Ask("w", "disk", "resize", "db", "0", "3G")
 	c.Ask("w", "disk", "attach", "db", "replicated,size=8M")
-	c.Ask("b", "snapshot", "restore", "db", snapshot, "--start")
+	c.Ask("b", "snapshot", "restore", "db", snapshot, "--start", "--yes")
 	says("db", "first", "fourth")
 	c.Protected("db")
 
@@ -158,7 +158,7 @@ func TestReplicatedCopies(t *testing.T) {
 	c.SameDisks("db")
 
 	c.Refused("a", "disk delete "+c.VM("a", "db").Spec.Disks[0].Address()+" --yes", "detach it first")
-	c.Ask("a", "delete", "db", "--delete-disks")
+	c.Ask("a", "delete", "db", "--delete-disks", "--yes")
 	c.Until("only the disk that was kept is left", time.Minute, func() bool { return len(c.Disks("a")) == 1 })
 	kept := c.Disks("a")[0]
 	if kept.VM != "copy" || kept.State != "unused" {

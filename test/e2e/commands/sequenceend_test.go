@@ -89,11 +89,11 @@ func (s *sequence) urge(v client.VMInfo, again bool) {
 		s.change(v.Name, "template %s --undo", v.Name)
 	}
 	if again && runs(v) && (!v.FT || v.Protected) && s.unsure[v.Name] { // A disk may have been attached or detached by half.
-		s.change(v.Name, "stop %s", v.Name)
+		s.change(v.Name, "stop %s --no-wait", v.Name)
 		s.settle()
 	}
 	if s.vm = v.Name; !s.startVM() && again {
-		s.change(v.Name, "start %s", v.Name) // An order ends the pause after a failure.
+		s.change(v.Name, "start %s --no-wait", v.Name) // An order ends the pause after a failure.
 	}
 }
 
@@ -149,5 +149,5 @@ func (s *sequence) readSnapshot(snapshot *modelSnapshot) {
 	s.vm = vm
 	s.settle()
 	s.readDisks(vm)
-	s.change(vm, "stop %s", vm) // A small machine has CPUs for only a few VMs.
+	s.change(vm, "stop %s --no-wait", vm) // A small machine has CPUs for only a few VMs.
 }

@@ -41,7 +41,7 @@ type move struct {
 var moves = []move{
 	{"create", 3, "snapshot attach schedule stop", (*sequence).create},
 	{"start", 4, "snapshot migrate", (*sequence).startVM},
-	{"stop", 2, "template remove delete attach off", ofVM("stop %s")},
+	{"stop", 2, "template remove delete attach off", ofVM("stop %s --no-wait")},
 	{"template", 1, "clone clone remove", (*sequence).template},
 	{"migrate", 2, "attach restore", (*sequence).migrate},
 	{"attach", 3, "restore restore snapshot detach", (*sequence).attach},
@@ -151,8 +151,8 @@ func (s *sequence) startVM() bool {
 	if s.vms[s.vm] == nil || runs(s.infos[s.vm]) {
 		return false
 	}
-	if s.change(s.vm, "start %s", s.vm) == refused && s.mustStart(s.vm) && s.vms[s.vm].undecided && s.down == "" {
-		if host := s.bestCopy(s.vm); host != "" && s.change(s.vm, "start %s --from-stale %s --yes", s.vm, host) == done {
+	if s.change(s.vm, "start %s --no-wait", s.vm) == refused && s.mustStart(s.vm) && s.vms[s.vm].undecided && s.down == "" {
+		if host := s.bestCopy(s.vm); host != "" && s.change(s.vm, "start %s --from-stale %s --yes --no-wait", s.vm, host) == done {
 			s.vms[s.vm].undecided = false
 		}
 	}
@@ -213,7 +213,7 @@ func (s *sequence) moveDisk() bool {
 		s.tandem("store create %s %dM", to, places)
 		s.victim = victim
 	}
-	s.change(s.vm, "disk move %s %d %s", s.vm, drive, to)
+	s.change(s.vm, "disk move %s %d %s --yes", s.vm, drive, to)
 	return true
 }
 
@@ -292,7 +292,7 @@ func (s *sequence) forget() bool {
 	if snapshot == nil {
 		return false
 	}
-	_, o := s.tandem("snapshot delete %s %s", s.vm, snapshot.name)
+	_, o := s.tandem("snapshot delete %s %s --yes", s.vm, snapshot.name)
 	snapshot.doomed = o != refused
 	return true
 }
@@ -326,7 +326,7 @@ func (s *sequence) delete() bool {
 		disks = append(disks, d.Disk)
 	}
 	flag := s.maybe(2, "--delete-disks")
-	if s.change(s.vm, "delete %s %s", s.vm, flag) != refused && flag != "" {
+	if s.change(s.vm, "delete %s --yes --no-wait %s", s.vm, flag) != refused && flag != "" {
 		s.doom(disks...)
 	}
 	return true

@@ -128,7 +128,7 @@ var taskCases = []taskCase{
 		if b.asTold(done, disk != taskStore+"db", "the disk has moved"); done {
 			b.holds("db", present)
 			b.Protected("db")
-			b.Ask("a", "disk", "move", "db", "1", taskStore+"db")
+			b.Ask("a", "disk", "move", "db", "1", taskStore+"db", "--yes")
 			b.Ask("a", "disk", "delete", disk, "--yes")
 		}
 	}},

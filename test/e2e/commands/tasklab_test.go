@@ -110,7 +110,7 @@ func (b *taskLab) destroy(vm string) {
 func (b *taskLab) dropSnapshots(vm string) (n int) {
 	for _, s := range lab.Must(b.daemon().Snapshots(b.T.Context(), vm)) {
 		if s.Name != b.snapshot && s.State == client.SnapshotWhole {
-			b.Ask("w", "snapshot", "delete", vm, s.Name)
+			b.Ask("w", "snapshot", "delete", vm, s.Name, "--yes")
 			n++
 		}
 	}

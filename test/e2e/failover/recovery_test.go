@@ -126,7 +126,7 @@ func (c *faultLab) addSmallVM(what, machine string) {
 		c.well()
 		c.Must(c.echo(8000))
 	}
-	c.Ask("a", "delete", "small", "--delete-disks")
+	c.Ask("a", "delete", "small", "--delete-disks", "--yes")
 }
 
 // leaveLast takes the witness and then the other server away from a machine.

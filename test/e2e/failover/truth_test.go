@@ -185,7 +185,7 @@ func (s *realSite) do(a truth.Action) {
 }
 
 func (s *realSite) startVM() {
-	s.Ask("a", "start", "db")
+	s.Ask("a", "start", "db", "--no-wait")
 	if s.site.Tag == truth.ByGuest {
 		s.Until("the VM runs", time.Minute, func() bool { return s.IsRunning("a", "db") })
 		con := s.Console("a", "db")

@@ -186,7 +186,7 @@ func TestVariablesInCluster(t *testing.T) {
 		c.Until(vm+" has the variable "+want+" after "+after, time.Minute, func() bool { return lastWord(c, vm) == want })
 	}
 	c.Ask("a", "snapshot", "create", "vm") // of a VM that is off
-	c.AskUntilAccepted("a", "snapshot", "restore", "vm", snapshot)
+	c.AskUntilAccepted("a", "snapshot", "restore", "vm", snapshot, "--yes")
 	stored("vm", "second", "a restore")
 	c.Ask("a", "snapshot", "export", "vm", "latest", c.Path("vm.snapshot"))
 	c.Ask("b", "snapshot", "import", c.Path("vm.snapshot"), "--name", "imported")

@@ -111,21 +111,26 @@ func (dr *Drives) Delete(ctx context.Context, id string) (struct{}, error) {
 		if vm := dr.relay.MovingTo(ctx, s, disk); vm != "" {
 			return api.Refuse("a disk of %s is being moved to %s: cancel that first with tandem disk move %s --cancel", vm, disk, vm)
 		}
-		found := len(observe.HoldersOf(s, disk)) > 0
+		var owners []client.VM
 		for _, v := range s.VMs {
 			if _, has := specs.DetachedDisk(v, disk); has {
 				if err := observe.CheckDeletable(v); err != nil {
 					return err
 				}
-				found = true
-				specs.ForgetDetached(&v, disk)
-				if err := c.SaveVM(ctx, s, v); err != nil {
-					return err
-				}
+				owners = append(owners, v)
 			}
 		}
-		if !found {
+		if len(owners) == 0 && len(observe.HoldersOf(s, disk)) == 0 {
 			return api.NotFound("replicated disk", id)
+		}
+		if err := api.Gate(ctx, LossOfDeletion(disk)...); err != nil {
+			return err
+		}
+		for _, v := range owners {
+			specs.ForgetDetached(&v, disk)
+			if err := c.SaveVM(ctx, s, v); err != nil {
+				return err
+			}
 		}
 		return Discard(ctx, c, s, disk)
 	})

@@ -132,6 +132,9 @@ func (dr *Drives) Detach(ctx context.Context, name string, q client.DetachReques
 		default:
 			err = checkDetach(s, v, disk.Address())
 		}
+		if err == nil {
+			err = api.Gate(ctx, dr.lossOfDetach(ctx, s, v, q.Slot)...)
+		}
 		return client.HardwareChange{Kind: client.ChangeDetach, Slot: q.Slot, Disk: disk}, err
 	})
 }

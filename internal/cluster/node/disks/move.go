@@ -50,7 +50,13 @@ func (dr *Drives) Move(ctx context.Context, name string, q client.DiskMoveReques
 		w.To = site.NewReplicated()
 	}
 	if tasks.Repeats(ctx, s, client.TaskDiskMove, w) {
-		return struct{}{}, nil
+		return struct{}{}, api.Gate(ctx)
+	}
+	if err := stores.CheckUnused(ctx, s, name, client.Disk(w.To)); err != nil {
+		return struct{}{}, err
+	}
+	if err := api.Gate(ctx, lossOfOverwrite(ctx, client.Disk(w.To).Address())...); err != nil {
+		return struct{}{}, err
 	}
 	_, err = dr.filler.tasks.Begin(ctx, tasks.Request{Kind: client.TaskDiskMove, VM: name, Made: v.Made, Locks: registry.Locks{Changes: name}, Work: w,
 		Text: fmt.Sprintf("move disk %d of %s to %s", q.Slot, name, w.To), Accept: w.accept})

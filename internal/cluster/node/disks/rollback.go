@@ -5,12 +5,14 @@ package disks
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"path/filepath"
 	"slices"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
@@ -22,6 +24,9 @@ import (
 // or resumes on that host from the snapshot's memory.
 func (fl *Filler) RestoreSnapshot(ctx context.Context, vm, name string, q client.RestoreSnapshotRequest) (client.VM, error) {
 	w := fl.NewFill()
+	if q.Stop {
+		ctx = api.Confirm(ctx)
+	}
 	host, err := w.PlanRestore(ctx, vm, name, q)
 	if err == nil {
 		err = fl.Begin(ctx, w.VM, host, w.Job, func(context.Context) error { return nil })
@@ -61,7 +66,7 @@ func CheckOtherDisks(choice client.OtherDisks) error {
 func (w *Fill) PlanRestore(ctx context.Context, vm, name string, q client.RestoreSnapshotRequest) (host string, err error) {
 	_, s, v, err := w.filler.records.LoadVM(ctx, vm)
 	if err == nil {
-		err = cmp.Or(CheckOtherDisks(q.OtherDisks), CheckRestorable(s, v))
+		err = cmp.Or(CheckOtherDisks(q.OtherDisks), CheckRestorable(s, v), snapshots.CheckOwn(v, name))
 	}
 	if err != nil {
 		return "", err
@@ -71,8 +76,15 @@ func (w *Fill) PlanRestore(ctx context.Context, vm, name string, q client.Restor
 		return "", err
 	}
 	runs := observe.IsOn(s, v)
+	lost := []string{fmt.Sprintf("everything that %s has written since the snapshot %s would be lost", v.Name, name)}
+	if runs {
+		lost = append(lost, v.Name+" is running, and would be powered off")
+	}
+	if err := api.Gate(ctx, lost...); err != nil {
+		return "", err
+	}
 	if runs && !q.Stop {
-		return "", api.Failf(http.StatusConflict, "%s is running, and everything that it has written since the snapshot would be lost: stop it first, or add --yes to have it stopped", v.Name)
+		return "", api.Failf(http.StatusConflict, "%s is running: stop it first, or give stop to have it stopped", v.Name)
 	}
 	w.VM, w.Job = v, Filling{Of: v.Name, Snapshot: name, Start: runs || q.Start || q.Resume, Resume: q.Resume, OtherDisks: q.OtherDisks, patch: w.Job.patch}
 	for i, disk := range v.Spec.Disks {

@@ -4,8 +4,8 @@
 package diskuse
 
 import (
-	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"strings"
@@ -32,24 +32,26 @@ func Of(ctx context.Context, v client.VM, slot int, copyOf func(disk string) str
 	}
 	disk := v.Spec.Disks[slot].Address()
 	switch root := fmt.Sprintf("root=/dev/vd%c", 'a'+slot); {
-	case !nbd.IsURL(disk) && !site.IsReplicated(disk):
+	case v.Spec.Disks[slot].IsEmpty():
 		return client.Unused
 	case v.Spec.Image != "" && slot == 0, strings.Contains(v.Spec.Append, root):
 		return client.UsedAsRoot
 	case site.IsReplicated(disk):
-		return ofFile(ctx, copyOf(disk), slot)
+		return ofFile(ctx, copyOf(disk))
+	case !nbd.IsURL(disk):
+		return client.UseUnknown
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
 	d, err := snapshot.Look(ctx, disk)
 	if err != nil {
-		return client.Unused // The guest can't reach the disk either.
+		return client.UseUnknown
 	}
 	defer d.Close()
-	return examine(ctx, snapshot.Bytes{Source: d}, int64(d.Size()), slot)
+	return examine(ctx, snapshot.Bytes{Source: d}, int64(d.Size()))
 }
 
-func ofFile(ctx context.Context, path string, slot int) client.Use {
+func ofFile(ctx context.Context, path string) client.Use {
 	file, err := host.OpenPlain(path)
 	if err != nil {
 		return client.UseUnknown
@@ -59,51 +61,51 @@ func ofFile(ctx context.Context, path string, slot int) client.Use {
 	if err != nil {
 		return client.UseUnknown
 	}
-	return examine(ctx, file, info.Size(), slot)
+	return examine(ctx, file, info.Size())
 }
 
-var findMounted = sandbox.Define("mounted", func(first bool, disks []*io.SectionReader) (bool, error) {
-	return mounted(disks[0], disks[0].Size(), first), nil
+var findUse = sandbox.Define("mounted", func(_ struct{}, disks []*io.SectionReader) (client.Use, error) {
+	return useOf(disks[0], disks[0].Size()), nil
 })
 
-func examine(ctx context.Context, disk io.ReaderAt, size int64, slot int) client.Use {
-	switch found, err := findMounted.Run(ctx, slot == 0, io.NewSectionReader(disk, 0, size)); {
-	case err != nil:
+func examine(ctx context.Context, disk io.ReaderAt, size int64) client.Use {
+	use, err := findUse.Run(ctx, struct{}{}, io.NewSectionReader(disk, 0, size))
+	if err != nil {
 		return client.UseUnknown
-	case found:
-		return client.Mounted
 	}
-	return client.Unused
+	return use
 }
 
-// mounted reports whether a file system on a disk is mounted. An ext4 file system records that. Other file systems are assumed to
-// be mounted if they are on the VM's first disk.
-func mounted(disk io.ReaderAt, size int64, first bool) bool {
+// useOf says whether a disk is mounted. It is unused only if each of its partitions proves that.
+func useOf(disk io.ReaderAt, size int64) client.Use {
 	areas := []part.Partition{{Size: size}}
-	if list, err := part.Read(disk, size); err == nil {
+	if list, err := part.Read(disk, size); err == nil && len(list) > 0 {
 		areas = list
 	}
+	use := client.Unused
 	for _, a := range areas {
 		area := io.NewSectionReader(disk, a.Start, a.Size)
-		fs, err := ext4.OpenReader(area, a.Size)
-		isMountedExt4 := err == nil && fs.Unreplayed()
-		if isMountedExt4 || first && otherFS(area) {
-			return true
+		switch fs, err := ext4.OpenReader(area, a.Size); {
+		case err == nil && fs.Unreplayed():
+			return client.Mounted
+		case err == nil && hasJournal(area), isBlank(area):
+		default: // XFS, Btrfs, LVM, LUKS, swap and most others do not record that they are in use.
+			use = client.UseUnknown
 		}
 	}
-	return false
+	return use
 }
 
-// otherFS reports whether an area has a file system or volume that does not record whether it is mounted.
-func otherFS(area io.ReaderAt) bool {
-	for _, m := range []struct {
-		at    int64
-		magic string
-	}{{0, "XFSB"}, {0x10040, "_BHRfS_M"}, {0x200, "LABELONE"}} { // XFS, Btrfs, LVM
-		b := make([]byte, len(m.magic))
-		if _, err := area.ReadAt(b, m.at); err == nil && bytes.Equal(b, []byte(m.magic)) {
-			return true
-		}
-	}
-	return false
+// hasJournal reports whether an ext file system has a journal. Only then does its superblock say that it is mounted.
+func hasJournal(area io.ReaderAt) bool {
+	const featureCompat, journal = 1024 + 0x5c, 0x4
+	var b [4]byte
+	_, err := area.ReadAt(b[:], featureCompat)
+	return err == nil && binary.LittleEndian.Uint32(b[:])&journal != 0
+}
+
+// isBlank reports whether an area is too empty to hold a file system or a volume. Those write more than a sector of their first MiB.
+func isBlank(area *io.SectionReader) bool {
+	zeros, _ := allZeros(area, 512, min(1<<20, area.Size()))
+	return zeros
 }

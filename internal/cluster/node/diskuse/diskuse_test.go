@@ -17,7 +17,7 @@ func ext4Disk(incompat uint32) []byte {
 	b := make([]byte, 1<<20)
 	sb := b[1024:]
 	le := binary.LittleEndian
-	for at, v := range map[int]uint32{0x00: 16, 0x04: 256, 0x20: 8192, 0x28: 16, 0x60: incompat} {
+	for at, v := range map[int]uint32{0x00: 16, 0x04: 256, 0x20: 8192, 0x28: 16, 0x5c: 4, 0x60: incompat} {
 		le.PutUint32(sb[at:], v)
 	}
 	le.PutUint16(sb[0x38:], 0xEF53)
@@ -25,7 +25,7 @@ func ext4Disk(incompat uint32) []byte {
 }
 
 // A mounted file system is seen on the disk, by itself or in a partition; one that was
-// unmounted, and a disk without any, are let go.
+// unmounted, and a disk without any, are let go. All else may be in use.
 func TestMounted(t *testing.T) {
 	const recover = 0x4
 	in := func(b []byte) []byte {
@@ -36,22 +36,30 @@ func TestMounted(t *testing.T) {
 		copy(disk[1<<20:], b)
 		return disk
 	}
-	xfs := append([]byte("XFSB"), make([]byte, 1<<20)...)
+	with := func(at int, text string) []byte {
+		b := make([]byte, 1<<20)
+		copy(b[at:], text)
+		return b
+	}
+	ext2 := ext4Disk(0)
+	ext2[1024+0x5c] = 0
 	for _, c := range []struct {
-		name        string
-		disk        []byte
-		first, want bool
+		name string
+		disk []byte
+		want client.Use
 	}{
-		{"ext4 in use", ext4Disk(recover), false, true},
-		{"ext4 at rest", ext4Disk(0), true, false},
-		{"a partition in use", in(ext4Disk(recover)), false, true},
-		{"a partition at rest", in(ext4Disk(0)), true, false},
-		{"XFS on the first disk", xfs, true, true},
-		{"XFS on another", xfs, false, false},
-		{"nothing", make([]byte, 1<<20), true, false},
+		{"ext4 in use", ext4Disk(recover), client.Mounted},
+		{"ext4 at rest", ext4Disk(0), client.Unused},
+		{"a partition in use", in(ext4Disk(recover)), client.Mounted},
+		{"a partition at rest", in(ext4Disk(0)), client.Unused},
+		{"ext2", ext2, client.UseUnknown},
+		{"XFS", with(0, "XFSB"+string(make([]byte, 508))+"XAGF"), client.UseUnknown},
+		{"LVM in a partition", in(with(512, "LABELONE")), client.UseUnknown},
+		{"a format that nobody knows", with(300_000, "data"), client.UseUnknown},
+		{"nothing", with(0, ""), client.Unused},
 	} {
-		if got := mounted(bytes.NewReader(c.disk), int64(len(c.disk)), c.first); got != c.want {
-			t.Errorf("%s: mounted %v", c.name, got)
+		if got := useOf(bytes.NewReader(c.disk), int64(len(c.disk))); got != c.want {
+			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
 }
@@ -62,7 +70,10 @@ func TestOf(t *testing.T) {
 	if Of(t.Context(), v, 0, nil) != client.UsedAsRoot {
 		t.Error("an image's disk is let go")
 	}
-	for slot := 1; slot < 4; slot++ {
+	if Of(t.Context(), v, 1, nil) != client.UseUnknown {
+		t.Error("a disk whose store does not answer is let go")
+	}
+	for slot := 2; slot < 4; slot++ {
 		if why := Of(t.Context(), v, slot, nil).Reason(); why != "" {
 			t.Errorf("disk %d %s", slot, why)
 		}

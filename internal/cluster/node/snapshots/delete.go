@@ -39,6 +39,9 @@ func (ct *Catalog) Delete(ctx context.Context, vm, name string) (struct{}, error
 			return struct{}{}, tasks.Conflict(ctx, t) // it opens the snapshot again in each phase
 		}
 	}
+	if err := api.Gate(ctx, "the snapshot "+name+" of "+vm+" would be lost, on all hosts"); err != nil {
+		return struct{}{}, err
+	}
 	return struct{}{}, ct.DropSnapshot(ctx, vm, at)
 }
 

@@ -44,11 +44,6 @@ func NewCatalog(lh *local.Host, rc *records.Records, ps *peers.Peers, table *pro
 	return &Catalog{local: lh, records: rc, peers: ps, table: table, relay: rl}
 }
 
-// List asks all hosts that answer for a VM's snapshots, and returns the oldest first.
-func (ct *Catalog) List(ctx context.Context, name string) ([]client.SnapshotInfo, error) {
-	return ct.allSnapshots(ctx, name)
-}
-
 func (ct *Catalog) allSnapshots(ctx context.Context, vm string) ([]client.SnapshotInfo, error) {
 	list, _, err := ct.snapshotsOfAll(ctx, vm)
 	return list, err

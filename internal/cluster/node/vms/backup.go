@@ -127,7 +127,7 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 		return nil, err
 	}
 	v := client.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached,
-		DiskChanges: old.DiskChanges, Variables: q.Variables}
+		DiskChanges: old.DiskChanges, FormerSnapshots: old.FormerSnapshots, Variables: q.Variables}
 	start, replicated := v.Power, len(specs.ReplicatedDisks(v.Spec)) > 0
 	v.Power = start && !replicated // A VM with replicated disks stays off until its newest copy has been chosen.
 	if err := cr.register(ctx, c, s, v); err != nil {
@@ -180,7 +180,11 @@ func restoreToken(ctx context.Context, c *etcd.Client, t client.APIToken) error 
 	if !t.Expires.IsZero() && time.Now().After(t.Expires) {
 		return api.Refuse("the token %s has expired", t.Name)
 	}
-	return c.PutAPIToken(ctx, t)
+	err := c.PutAPIToken(ctx, t)
+	if errors.Is(err, etcd.ErrRevoked) {
+		return client.Failure{Code: http.StatusConflict, Reason: client.TokenRevoked, Err: fmt.Errorf("the token %s was revoked in this cluster: create a new one", t.Name)}
+	}
+	return err
 }
 
 // backUpVariables returns the variables of all VMs that have any, by name.

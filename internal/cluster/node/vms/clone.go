@@ -14,6 +14,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/disks"
+	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/specs"
@@ -28,6 +29,9 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 	if err != nil {
 		return client.VM{}, err
 	}
+	if err := snapshots.CheckOwn(old, q.Snapshot); err != nil {
+		return client.VM{}, err
+	}
 	if f := s.Filling(old); f != nil && q.Snapshot == "" {
 		return client.VM{}, api.Refuse("the disks of %s are not completely written: wait, or see tandem info %s", old.Name, old.Name)
 	}
@@ -40,6 +44,12 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 		v.Spec.Append, warnings = *q.Append, nil
 	}
 	warnings = append(warnings, specs.LostRoute(v, old.Spec)...)
+	if len(q.Networks) == 0 && !s.Template(old) { // A template has no clients.
+		warnings = append(warnings, specs.Unplug(&v, old.Name)...)
+	}
+	if v.FormerSnapshots, err = cr.catalog.Former(ctx, v.Name, ""); err != nil {
+		return client.VM{}, err
+	}
 	slots, err := cloneDisks(ctx, &v.Spec, old.Name, q)
 	if err == nil {
 		specs.DropDrives(&v.Spec)

@@ -115,6 +115,9 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 	if err := observe.CheckFree(s, v.Name); err != nil {
 		return nil, err
 	}
+	if v.FormerSnapshots, err = cr.catalog.Former(ctx, v.Name, ""); err != nil {
+		return nil, err
+	}
 	if err := checkRoom(s, v); err != nil && q.Start && len(replicated) > 0 { // A VM without replicated disks can wait for room.
 		return nil, err
 	}

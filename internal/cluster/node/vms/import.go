@@ -117,7 +117,7 @@ func (cr *Creator) importSnapshot(ctx context.Context, query url.Values, body io
 	}
 	cr.records.RecordRequest(ctx, c, done.VM, 0, "import the snapshot %s", done.Snapshot)
 	if plan == nil {
-		return done, nil
+		return done, cr.catalog.Adopt(ctx, done.VM, done.Snapshot)
 	}
 	if err := cr.createImported(ctx, *plan, done); err != nil {
 		return done, fmt.Errorf("the snapshot %s is stored, but %s was not created: %w", done.Snapshot, done.VM, err)

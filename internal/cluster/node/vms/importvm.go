@@ -100,6 +100,9 @@ func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q clien
 		specs.UnplugRoute(&p.vm) // the original may still run in another cluster
 	}
 	dropped = append(dropped, specs.LostRoute(p.vm, d.Spec)...)
+	if done.VM != h.VM && len(q.Networks) == 0 {
+		dropped = append(dropped, specs.Unplug(&p.vm, h.VM)...)
+	}
 	warnings, err := p.chooseDisks(q.Disks, h.Disks())
 	if err == nil {
 		err = specs.CheckStored(client.CreateRequest{Name: done.VM, Spec: *spec})
@@ -111,6 +114,9 @@ func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q clien
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
 	if err := specs.CheckCards(s, p.vm); err != nil {
+		return nil, err
+	}
+	if p.vm.FormerSnapshots, err = cr.catalog.Former(ctx, done.VM, h.Snapshot); err != nil {
 		return nil, err
 	}
 	bridges, err := cr.finder.SurveyCards(ctx, s, *spec)

@@ -227,6 +227,9 @@ func (ed *Editor) Delete(ctx context.Context, name string, query url.Values) (st
 		return struct{}{}, err
 	}
 	if f := s.Filling(v); f != nil && f.Over != "" && len(f.New) > 0 {
+		if err := api.Gate(ctx); err != nil { // Its disks were never complete.
+			return struct{}{}, err
+		}
 		return struct{}{}, ed.filler.UndoCreation(ctx, v, f.New, errors.New(f.Over))
 	}
 	if err := observe.CheckDeletable(v); err != nil {
@@ -237,11 +240,19 @@ func (ed *Editor) Delete(ctx context.Context, name string, query url.Values) (st
 	case "delete":
 		doomed = specs.AllReplicated(v)
 	case "", "keep":
-		if err := disks.WithdrawDiscards(ctx, c, s, v); err != nil {
-			return struct{}{}, err
-		}
 	default:
 		return struct{}{}, api.Refuse("disks=%s: choose keep or delete", choice)
+	}
+	lost := disks.LossOfDeletion(doomed...)
+	if len(lost) > 0 && observe.IsOn(s, v) {
+		lost = append(lost, v.Name+" is running, and would be powered off")
+	}
+	err = api.Gate(ctx, lost...)
+	if err == nil && len(doomed) == 0 {
+		err = disks.WithdrawDiscards(ctx, c, s, v)
+	}
+	if err != nil {
+		return struct{}{}, err
 	}
 	if _, begun := s.States[v.Name]; begun {
 		v.Revision++

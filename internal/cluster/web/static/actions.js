@@ -46,12 +46,17 @@ const pressAgain = (e) => new Error(e.message.slice(0, -mark.length) + ". Press 
 
 // confirming makes the act of a dialog whose request the daemon may want confirmed. The dialog shows the
 // warning, and submitting the same values again confirms them.
-export function confirming(method, path, bodyOf) {
+export const confirming = (method, path, bodyOf) => twice(bodyOf, (body, sure) => ask(method, path, sure ? { ...body, force: true } : body));
+
+// destroying is confirming for a request that may destroy data. The daemon says what would be lost.
+export const destroying = (method, path, bodyOf) => twice(bodyOf, (body, sure) => ask(method, sure ? path + "?force=yes" : path, body));
+
+function twice(bodyOf, send) {
   let warned;
   return async (values) => {
     const body = bodyOf(values), text = JSON.stringify(body);
     try {
-      await ask(method, path, text === warned ? { ...body, force: true } : body);
+      await send(body, text === warned);
     } catch (e) {
       if (!e.message.endsWith(mark)) throw e;
       warned = text;
@@ -138,7 +143,7 @@ async function remove(v) {
     text: ["The VM is stopped immediately, and its definition and history are deleted.",
       replicated ? "Its snapshots and shared disks are kept. Its replicated disks stay on the hosts, unless you delete them too." : "Its disks and snapshots are kept."],
     fields: replicated ? [h("label", { class: "check" }, h("input", { type: "checkbox", name: "disks", id: "ask-disks" }), "also delete its replicated disks, with all their data")] : [],
-    act: (q) => ask("DELETE", vmPath(v.name, q.disks ? "?disks=delete" : "")) })) location.hash = "#/";
+    act: (q) => ask("DELETE", vmPath(v.name, q.disks ? "?disks=delete&force=yes" : "")) })) location.hash = "#/";
 }
 
 async function size(v) {

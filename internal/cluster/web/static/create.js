@@ -119,7 +119,8 @@ function specOf(q) {
 export async function clone(v, snapshot) {
   const q = await confirm({ title: `Clone ${v.name}`, yes: "Clone",
     text: [snapshot ? "The new VM starts with the disks of that snapshot." : "The new VM gets copies of the disks as they are now. The original VM is not interrupted.", "The new VM has its own MAC address, but keeps the same host name until you change it in the guest.",
-      ...(networksOf(v.spec).some((n) => n.startsWith("route:")) ? ["It does not take the routed address, so that card has no cable until you give it a network."] : [])],
+      ...(v.template ? [] : ["Its network cards have no cable, because its disks may hold the original's address. Change that in the guest, and then give it a network."]),
+      ...(v.template && networksOf(v.spec).some((n) => n.startsWith("route:")) ? ["It does not take the routed address, so that card has no cable until you give it a network."] : [])],
     fields: [name(), check("start the new VM when its disks are copied", "start", true)],
     act: (q) => ask("POST", vmPath(v.name, "/clone"), { name: q.name.trim(), start: !!q.start, ...(snapshot && { snapshot }) }) });
   if (q) location.hash = "#/vm/" + encodeURIComponent(q.name.trim());

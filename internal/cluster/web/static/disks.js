@@ -3,7 +3,7 @@
 
 import { h, put, bytes, diskBytes, toast } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
-import { confirm, confirming, run, button, isReplicated } from "./actions.js";
+import { confirm, confirming, destroying, run, button, isReplicated } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
 import { cdromRow } from "./hardware.js";
 
@@ -26,8 +26,9 @@ async function attach(v, slot) {
 
 async function detach(v, slot) {
   if (await confirm({ title: `Detach disk ${slot} of ${v.name}?`, bad: true, yes: "Detach",
-    text: [place(v.spec.disks[slot]), "Unmount the disk in the guest first, or unwritten data will be lost. The data on the disk is kept, and its drive remains in the VM, empty."] }))
-    run(`disk ${slot} of ${v.name} is detached`, "POST", vmPath(v.name, "/detach"), { slot });
+    text: [place(v.spec.disks[slot]), "Unmount the disk in the guest first, or unwritten data will be lost. The data on the disk is kept, and its drive remains in the VM, empty."],
+    act: destroying("POST", vmPath(v.name, "/detach"), () => ({ slot })) }))
+    toast(`disk ${slot} of ${v.name} is detached`);
 }
 
 async function resize(v, slot) {
@@ -43,8 +44,11 @@ async function move(v, slot, begun) {
     text: ["The disk is copied while the guest uses it."],
     fields: [choice("Move to", "ask-storage", "storage", [
       !isReplicated(v.spec.disks[slot]) && ["replicated", "a replicated disk on each host"],
-      ["shared", "a shared disk on a store", address(), h("p", { class: "note bad small" }, "All data on the target disk will be overwritten."), singlePointNote("store")]].filter(Boolean))] });
-  if (q && (await run(`disk ${slot} of ${v.name} is being copied`, "POST", vmPath(v.name, "/disk-move"), { slot, disk: q.disk || "replicated" }))) begun();
+      ["shared", "a shared disk on a store", address(), h("p", { class: "note bad small" }, "All data on the target disk will be overwritten."), singlePointNote("store")]].filter(Boolean))],
+    act: destroying("POST", vmPath(v.name, "/disk-move"), (q) => ({ slot, disk: q.disk || "replicated" })) });
+  if (!q) return;
+  toast(`disk ${slot} of ${v.name} is being copied`);
+  begun();
 }
 
 async function memory(v) {

@@ -49,7 +49,7 @@ export function snapshotsCard(name) {
 
   async function remove(s) {
     if (await confirm({ title: `Delete the snapshot ${s.name}?`, bad: true, yes: "Delete", text: ["The snapshot is permanently deleted from all hosts."] })) {
-      await run(`the snapshot ${s.name} was deleted`, "DELETE", vmPath(name, "/snapshots/" + encodeURIComponent(s.name)));
+      await run(`the snapshot ${s.name} was deleted`, "DELETE", vmPath(name, "/snapshots/" + encodeURIComponent(s.name) + "?force=yes"));
       look();
     }
   }
@@ -61,7 +61,7 @@ export function snapshotsCard(name) {
       fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "resume", id: "ask-resume" }), "resume the programs that were running, instead of booting"),
         h("label", {}, "If a disk of the snapshot was replaced by another", h("select", { name: "others", id: "ask-others" },
           h("option", { value: "" }, "restore nothing"), h("option", { value: "keep" }, "keep the other disk"), h("option", { value: "overwrite" }, "overwrite the other disk")))],
-      act: (q) => ask("POST", vmPath(name, `/snapshots/${encodeURIComponent(s.name)}/restore`), { ...(running && { stop: true, start: true }), ...(q.resume && { resume: true }), ...(q.others && { other_disks: q.others }) }) })) look();
+      act: (q) => ask("POST", vmPath(name, `/snapshots/${encodeURIComponent(s.name)}/restore?force=yes`), { ...(running && { stop: true, start: true }), ...(q.resume && { resume: true }), ...(q.others && { other_disks: q.others }) }) })) look();
   }
 
   async function plan(v) {
