@@ -72,6 +72,9 @@ func (c *Client) do(ctx context.Context, method, path string, body io.Reader) (*
 	if id, chosen := ctx.Value(taskIDKey{}).(string); chosen {
 		req.Header.Set(TaskHeader, id)
 	}
+	if fields, _ := ctx.Value(keepKey{}).(string); fields != "" {
+		req.Header.Set(KeepHeader, fields)
+	}
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, c.unreached(err)

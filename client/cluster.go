@@ -144,6 +144,8 @@ type NodeInfo struct {
 	DiskSize  uint64   `json:"disk_size,omitempty"`                               // bytes of the file system for replicated disks
 	DiskFree  uint64   `json:"disk_free,omitempty"`
 
+	SandboxGap string `json:"sandbox_gap,omitempty"` // why the replicas on the host are not fully sandboxed
+
 	// Up, degraded, down or unknown; also of a witness.
 	Health string `json:"health,omitempty" jsonschema:"enum=up,enum=degraded,enum=down,enum=unknown"`
 

@@ -56,7 +56,7 @@ func SnapshotPath(vm, name string) string {
 type ScheduleRequest struct {
 	Every int64      `json:"every_seconds" jsonschema:"minimum=60"`
 	Keep  int        `json:"keep" jsonschema:"minimum=1,maximum=1000"` // the newest so many of them
-	First *time.Time `json:"first,omitempty"`                          // default: now
+	First *time.Time `json:"first,omitempty"`                          // default: in step with the old schedule, or else now
 }
 
 // RestoreSnapshotRequest has a VM's disks hold what they held in a snapshot.

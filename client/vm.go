@@ -204,7 +204,8 @@ type CreateRequest struct {
 	Spec   Spec   `json:"spec"`
 
 	// FromImage lists those of cpus and memory that are only defaults, which the image's hardware replaces.
-	FromImage []string `json:"from_image,omitempty" jsonschema:"enum=cpus,enum=memory"`
+	// With check_commands, the image's checks are added to those of the spec.
+	FromImage []string `json:"from_image,omitempty" jsonschema:"enum=cpus,enum=memory,enum=check_commands"`
 }
 
 // VMChange changes what is wanted of a VM; nil leaves a thing.

@@ -56,6 +56,7 @@ func addressSet() *cobra.Command {
 					return err
 				}
 			}
+			ctx = keepingUnset(ctx, c, map[string]string{"timeout": "timeout_seconds", "secrets-stdin": "secrets"})
 			if err := a.client().SetAddressAgent(ctx, list[0], agent); err != nil {
 				return err
 			}
@@ -65,8 +66,8 @@ func addressSet() *cobra.Command {
 	c.Long = "The server of the VM's primary calls the agent until the address arrives there. AGENT is the name of a\n" +
 		"program that root has installed in " + ocf.DefaultPrograms + " on every server, or one of these from\n" +
 		"the package resource-agents:\n\n  " + strings.Join(ocf.StandardAgents(), "\n  ") + "\n\n" +
-		"A parameter with SERVER: applies only on that server. The command replaces all settings of the agent,\n" +
-		"including its secrets."
+		"A parameter with SERVER: applies only on that server. The command replaces all parameters of the agent.\n" +
+		"If the agent is the same, its secrets and its timeout stay unless you give new ones."
 	c.Example = "  tandem address set db ocf:heartbeat:awsvip\n" +
 		"  tandem address set db hetzner a:target=198.51.100.1 b:target=198.51.100.2 --secrets-stdin <secrets.txt"
 	c.Flags().StringVar(&address, "address", "", whichAddressHelp)
@@ -109,13 +110,9 @@ func readAgentSecrets(r io.Reader) (map[string]string, error) {
 	} else if len(b) > limit {
 		return nil, errors.New("standard input is too long for secrets: give at most 64 KiB")
 	}
-	secrets := map[string]string{}
-	for at, line := range strings.Split(string(textfile.UTF8(b)), "\n") {
-		if name, value, found := strings.Cut(strings.TrimSuffix(line, "\r"), "="); found && strings.Trim(value, "=") != "" {
-			secrets[name] = value
-		} else if strings.TrimSpace(line) != "" {
-			return nil, fmt.Errorf("line %d of standard input is not a secret with a name: write it like password=VALUE", at+1)
-		}
+	secrets, err := textfile.Assignments(b)
+	if err != nil {
+		return nil, fmt.Errorf("standard input: %w", err)
 	}
 	if len(secrets) == 0 {
 		return nil, errors.New("standard input has no secrets: give lines like password=VALUE, or leave out --secrets-stdin")

@@ -30,7 +30,12 @@ func readBackupKey(path string) (seal.Keys, seal.PublicKey, error) {
 	if err != nil {
 		return nil, "", fmt.Errorf("--key-file %s: %w; give the file that tandem cluster backup --key-file created", path, host.Why(err))
 	}
-	digits, ours := strings.CutPrefix(strings.TrimSpace(string(textfile.UTF8(text))), backupKeyPrefix)
+	digits, ours := "", false
+	for line := range strings.Lines(string(textfile.Text(text))) { // a key has no #, quotes or spaces of its own
+		if line, _, _ = strings.Cut(line, "#"); !ours {
+			digits, ours = strings.CutPrefix(strings.Trim(line, " \t\n\"'"), backupKeyPrefix)
+		}
+	}
 	raw, badDigits := hex.DecodeString(digits)
 	keys := seal.Keys{}
 	public, err := keys.Add(raw)

@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/spf13/pflag"
@@ -45,14 +44,12 @@ func (c confineFlag) enter(n confine.Needs) error {
 		return nil
 	}
 	err := confine.Process(n)
-	switch kept := (*confine.KeptError)(nil); {
+	switch {
 	case err == nil:
 	case c == confineOn:
 		return fmt.Errorf("--confine on: %w", err)
-	case errors.As(err, &kept):
-		diagnostics().Warn("this process is only partly sandboxed", "err", err)
 	default:
-		diagnostics().Info("this process is only partly sandboxed", "err", err)
+		diagnostics().Warn("this process is only partly sandboxed", "err", err)
 	}
 	return nil
 }

@@ -46,6 +46,9 @@ func fenceSet() *cobra.Command {
 					return err
 				}
 			}
+			if _, given := d.Options["password"]; !given {
+				ctx = client.Keeping(ctx, "password")
+			}
 			if err := a.client().SetFenceDevice(ctx, list[0], d); err != nil {
 				return err
 			}
@@ -54,7 +57,7 @@ func fenceSet() *cobra.Command {
 	c.Long = "AGENT is a program of the package fence-agents, and its manual page lists the options. A new device\n" +
 		"is used only after tandem fence test. A server without power has no BMC that could confirm that it is off."
 	c.Example = "  tandem fence set b fence_ipmilan ip=10.0.1.12 username=fence lanplus=1 --password-stdin"
-	c.Flags().BoolVar(&password, "password-stdin", false, "read the device's password from standard input")
+	c.Flags().BoolVar(&password, "password-stdin", false, "read the device's password from standard input; default: the stored one, if the agent is the same")
 	return c
 }
 

@@ -152,8 +152,18 @@ func nodesCommand() *cobra.Command {
 			return a.print(c.OutOrStdout(), list, func(w io.Writer) {
 				printNodes(w, list)
 				printComponents(w, servers, "\n")
+				printSandboxGaps(w, list)
 			})
 		})
+}
+
+// printSandboxGaps names the hosts on which a guest that escapes from its machine meets less than the whole sandbox.
+func printSandboxGaps(w io.Writer, hosts []client.NodeInfo) {
+	for _, h := range hosts {
+		if h.SandboxGap != "" {
+			fmt.Fprintf(w, "The VMs on %s are not fully sandboxed: %s. Run tandem doctor there.\n", h.Name, h.SandboxGap)
+		}
+	}
 }
 
 func printNodes(w io.Writer, list []client.NodeInfo) {

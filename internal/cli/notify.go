@@ -8,14 +8,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"os"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/base/textfile"
 )
 
 const targetName = "the name of a target"
@@ -33,11 +35,24 @@ func notifyCommand() *cobra.Command {
 	return c
 }
 
+// targetFields has the API's name for each flag of notify add.
+var targetFields = map[string]string{"webhook": "webhook", "webhook-format": "webhook_format", "mail": "to", "smtp": "smtp", "from": "from",
+	"password-file": "password", "remind": "remind_seconds", "monthly-report": "monthly_report", "heartbeat": "heartbeat", "every": "every_seconds"}
+
+// changesTarget reports whether the flags need not be complete, because they change a part of a target that exists.
+func changesTarget(ctx context.Context, c *cobra.Command, a *asks, t client.NotifyTarget) bool {
+	if t.Webhook != "" || t.Heartbeat != "" || !slices.ContainsFunc(slices.Collect(maps.Keys(targetFields)), c.Flags().Changed) {
+		return false
+	}
+	known, _ := a.client().NotificationTargets(ctx) // without the list, the flags must be complete
+	return slices.ContainsFunc(known, func(k client.NotificationTarget) bool { return k.Name == t.Name })
+}
+
 func notifyAdd() *cobra.Command {
 	var t client.NotifyTarget
 	var passwordFile, format string
 	var every, remind time.Duration
-	c := asking("add NAME", "Add a target of notifications, or replace the one of that name", 1, 1, targetName,
+	c := asking("add NAME", "Add a target of notifications, or change the one of that name", 1, 1, targetName,
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
 			if t.Name = list[0]; passwordFile != "" {
 				if t.Password, err = readMailPassword(passwordFile, c.InOrStdin()); err != nil {
@@ -51,10 +66,10 @@ func notifyAdd() *cobra.Command {
 				t.Webhook = client.WithFormat(t.Webhook, client.WebhookFormat(format))
 			}
 			t.EverySeconds, t.RemindSeconds = int64(math.Ceil(every.Seconds())), int64(math.Ceil(remind.Seconds()))
-			if err := t.Check(); err != nil {
+			if err := t.Check(); err != nil && !changesTarget(ctx, c, a, t) {
 				return usageError{err}
 			}
-			return a.client().SetNotificationTarget(ctx, t)
+			return a.client().SetNotificationTarget(keepingUnset(ctx, c, targetFields), t)
 		})
 	c.Example = "  tandem notify add ops --mail ops@example.org --smtp mail.example.org\n  tandem notify add chat --webhook https://chat.example.org/hooks/abc\n" +
 		"  tandem notify add phone --webhook https://ntfy.example.org/tandem --webhook-format ntfy --remind 4h\n" +
@@ -83,9 +98,12 @@ func readMailPassword(path string, stdin io.Reader) (string, error) {
 		stdin = f
 	}
 	b, err := io.ReadAll(io.LimitReader(stdin, 1<<16))
-	password := strings.TrimRight(strings.TrimPrefix(string(b), "\ufeff"), "\r\n")
-	if err != nil || password == "" || strings.ContainsAny(password, "\r\n\x00") {
-		return "", errors.New("--password-file: give a file with the password on one line, in UTF-8")
+	if err != nil {
+		return "", fmt.Errorf("--password-file: %w", err)
+	}
+	password, err := textfile.Secret(b)
+	if err != nil {
+		return "", fmt.Errorf("--password-file: %w", err)
 	}
 	return password, nil
 }

@@ -37,6 +37,8 @@ type overview struct {
 	Summary string         `json:"summary"`
 	Advice  *client.Advice `json:"advice,omitempty"`
 	Items   []overviewRow  `json:"items"` // the worst first
+
+	hosts []client.NodeInfo
 }
 
 // overviewRow is a VM or a component. Its level is that of its conditions.
@@ -65,7 +67,7 @@ func statusCommand() *cobra.Command {
 	c := asking("status", "Show the state of the whole cluster, the worst first", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
 			o := askOverview(ctx, a.client())
-			if err := a.print(c.OutOrStdout(), o, func(w io.Writer) { o.describe(w, all) }); err != nil || o.Level == levelOK {
+			if err := a.print(c.OutOrStdout(), o, func(w io.Writer) { o.describe(w, all); printSandboxGaps(w, o.hosts) }); err != nil || o.Level == levelOK {
 				return err
 			}
 			return exitError(o.Level)
@@ -100,13 +102,18 @@ func askOverview(ctx context.Context, daemon *client.Client) overview {
 		return overview{Level: levelUnknown, Summary: err.Error(), Items: []overviewRow{}}
 	}
 	vms, err := daemon.VMs(ctx)
-	if err != nil {
+	var hosts []client.NodeInfo
+	if err == nil {
+		hosts, _ = daemon.Nodes(ctx) // the status is useful without them
+	} else {
 		if info.Trouble = client.Joined(err.Error(), "only copies on this host are shown"); !info.Conditions.Has(withoutQuorum...) {
 			info.Conditions = nil
 		}
 		vms, _ = daemon.Here(ctx) // the result is critical in any case
 	}
-	return overviewOf(info, vms)
+	o := overviewOf(info, vms)
+	o.hosts = hosts
+	return o
 }
 
 func overviewOf(info client.Info, vms []client.VMInfo) overview {

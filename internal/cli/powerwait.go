@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -70,8 +71,9 @@ func awaitRunning(ctx context.Context, w io.Writer, daemon *client.Client, vm st
 	}
 	for progress, told, why := time.Now(), false, "the daemon has not answered."; ; <-after() {
 		v, err := daemon.VM(ctx, vm)
+		reported := err == nil && hasStarted(v, epoch)
 		switch {
-		case err == nil && hasStarted(v, epoch):
+		case reported && isUp(ctx, daemon, v.Primary.Node):
 			return nil
 		case client.Missing(err):
 			return err
@@ -81,6 +83,8 @@ func awaitRunning(ctx context.Context, w io.Writer, daemon *client.Client, vm st
 			return failed(why)
 		case err != nil: // The daemon restarts, or etcd elects a leader.
 			progress, why = time.Now(), err.Error()+"."
+		case reported:
+			why = "its host " + v.Primary.Node + " does not answer."
 		case v.Conditions.Has(condition.CopyStarting) && v.Failures == 0:
 			progress, why = time.Now(), whyNotRunning(v)
 		default:
@@ -98,6 +102,12 @@ func awaitRunning(ctx context.Context, w io.Writer, daemon *client.Client, vm st
 
 func hasStarted(v client.VMInfo, epoch uint64) bool {
 	return v.Power && v.Primary != nil && (v.Primary.State == cluster.Running.String() || v.Primary.State == client.CopyPoweredOff && v.Epoch > epoch)
+}
+
+// isUp reports whether a host is heard. The last report of a silent host proves nothing about its copies.
+func isUp(ctx context.Context, daemon *client.Client, host string) bool {
+	hosts, _ := daemon.Nodes(ctx) // the caller asks again
+	return slices.ContainsFunc(hosts, func(h client.NodeInfo) bool { return h.Name == host && h.State == "up" })
 }
 
 // whyNotRunning returns whole sentences.

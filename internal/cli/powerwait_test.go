@@ -20,7 +20,15 @@ type constantVM client.VMInfo
 
 func (d constantVM) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
-	err := json.NewEncoder(w).Encode(client.VMInfo(d))
+	var answer any = client.VMInfo(d)
+	if strings.HasSuffix(r.URL.Path, "/nodes") {
+		host := client.NodeInfo{Node: client.Node{Name: "a"}, State: "up"}
+		if d.Conditions.Has(condition.HostDown) {
+			host.State = "down"
+		}
+		answer = []client.NodeInfo{host}
+	}
+	err := json.NewEncoder(w).Encode(answer)
 	if r.Context().Err() != nil {
 		return nil, r.Context().Err()
 	}
@@ -43,6 +51,7 @@ func TestAwaitRunning(t *testing.T) {
 			{daemonWith(true, "running", 1, condition.GuestStarting), ""},
 			{daemonWith(true, client.CopyPoweredOff, 2, condition.Off), ""},
 			{daemonWith(true, client.CopyPoweredOff, 1, condition.NotRunning), "a has too little memory. Stop a VM on a."},
+			{daemonWith(true, "running", 1, condition.HostDown), "its host a does not answer"},
 			{daemonWith(true, "starting", 2, condition.CopyStarting), "--no-wait"},
 		} {
 			err := awaitRunning(t.Context(), io.Discard, c.daemon, "db", 1)

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/internal/base/loopback"
+	"tandem/internal/base/textfile"
 	"tandem/internal/host"
 	"tandem/internal/services/vnc"
 )
@@ -49,8 +50,11 @@ func (l *vncListener) password() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("--password-file %s: %w; name a file that contains the password", l.passwordFile, host.Why(err))
 	}
-	password := strings.TrimRight(strings.TrimPrefix(string(b), "\ufeff"), "\r\n")
-	if password == "" || len(password) > vnc.MaxPassword || strings.ContainsFunc(password, func(r rune) bool { return r < ' ' || r > '~' }) {
+	password, err := textfile.Secret(b)
+	if err != nil {
+		return "", usageError{fmt.Errorf("--password-file %s: %w", l.passwordFile, err)}
+	}
+	if len(password) > vnc.MaxPassword || strings.ContainsFunc(password, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return "", usageError{fmt.Errorf("--password-file %s: write the password as plain text of 1 to %d ASCII characters, which is all that VNC supports", l.passwordFile, vnc.MaxPassword)}
 	}
 	return password, nil

@@ -4,12 +4,9 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -62,8 +59,12 @@ func readSecret(c *cobra.Command) (string, error) {
 		return string(typed), err
 	}
 	b, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 8<<10)) // the daemon refuses what is too long
-	if b = textfile.UTF8(b); err == nil && !utf8.Valid(b) {
-		err = errors.New("the secret is not text: save it as UTF-8")
+	if err != nil {
+		return "", err
 	}
-	return strings.TrimRight(string(b), "\r\n"), err
+	secret, err := textfile.Secret(b)
+	if err != nil {
+		return "", fmt.Errorf("standard input: %w", err)
+	}
+	return secret, nil
 }

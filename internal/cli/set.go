@@ -25,6 +25,13 @@ func setCommand() *cobra.Command {
 			}
 			empty := func(name string) bool { return name == "" }
 			s.Labels, s.Groups = slices.DeleteFunc(s.Labels, empty), slices.DeleteFunc(s.Groups, empty)
+			if len(s.CheckCommands) > 0 && !slices.Contains(s.CheckCommands, "") {
+				v, err := a.client().VM(ctx, list[0])
+				if err != nil {
+					return err
+				}
+				s.CheckCommands = vmspec.KeepImageCheck(s.CheckCommands, v.Spec.CheckCommands)
+			}
 			s.Checks, s.CheckCommands = slices.DeleteFunc(s.Checks, empty), slices.DeleteFunc(s.CheckCommands, empty)
 			q := client.VMChange{Settings: vmspec.Given(c.Flags(), &s)}
 			if len(q.Settings) == 0 {
@@ -77,7 +84,7 @@ func setCommand() *cobra.Command {
 		"The checks, --start-timeout, --service-address, --on-poweroff, --backups, --on-crash, --start-order and\n" +
 		"--deletion-protection apply at once. So do --host, --label, --group and --spread, for the cluster's\n" +
 		"next choice of a host. --check, --check-command, --label and --group each replace the whole list, and\n" +
-		"an empty value clears it.\n\n" +
+		"an empty value clears it. Only that removes the check 'containers' of a Compose guest.\n\n" +
 		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
 		"tandem migrate. Both copies must agree on the virtual hardware, --append, --timeout and --max-lag,\n" +
 		"so these can be changed only while the VM is off. --network replaces all of the VM's network cards,\n" +

@@ -103,20 +103,18 @@ func scheduleCommand() *cobra.Command {
 				return usageError{errors.New("--off removes the schedule: leave out the other flags")}
 			case off:
 				return daemon.Unschedule(ctx, list[0])
-			case set("every"):
-				q := client.ScheduleRequest{Every: int64(every / time.Second), Keep: keep}
-				if set("at") {
-					first, err := nextClock(at, time.Now())
-					if err != nil {
-						return err
-					}
-					q.First = &first
-				}
-				if err := daemon.Schedule(ctx, list[0], q); err != nil {
+			case set("every") || set("keep") || set("at"):
+				v, err := daemon.VM(ctx, list[0])
+				if err != nil {
 					return err
 				}
-			case set("keep") || set("at"):
-				return usageError{errors.New("--every is missing: say how often, for instance --every 24h")}
+				q, err := changedSchedule(v.Schedule, set, client.ScheduleRequest{Every: int64(every / time.Second), Keep: keep}, at)
+				if err == nil {
+					err = daemon.Schedule(ctx, list[0], q)
+				}
+				if err != nil {
+					return err
+				}
 			}
 			v, err := daemon.VM(ctx, list[0])
 			if err != nil {
@@ -124,7 +122,8 @@ func scheduleCommand() *cobra.Command {
 			}
 			return a.print(c.OutOrStdout(), v.Schedule, func(w io.Writer) { describeSchedule(w, v) })
 		})
-	c.Long = "Without flags, shows the schedule. A snapshot that is due while the VM is off is taken when the VM\n" +
+	c.Long = "Without flags, shows the schedule. A flag that is left out keeps its value.\n\n" +
+		"A snapshot that is due while the VM is off is taken when the VM\n" +
 		"next runs. The schedule never deletes snapshots that were taken by hand, and turning it off deletes\n" +
 		"no snapshots."
 	c.Example = "  tandem snapshot schedule web --every 24h --at 02:00 --keep 7\n  tandem snapshot schedule web\n  tandem snapshot schedule web --off"
@@ -133,6 +132,25 @@ func scheduleCommand() *cobra.Command {
 	c.Flags().StringVar(&at, "at", "", "time of the first snapshot, as HH:MM by this host's clock; default: now")
 	c.Flags().BoolVar(&off, "off", false, "turn the schedule off")
 	return c
+}
+
+// changedSchedule completes a request with what the old schedule has for the flags that were left out.
+func changedSchedule(old *client.Schedule, set func(flag string) bool, q client.ScheduleRequest, at string) (client.ScheduleRequest, error) {
+	if old == nil && !set("every") {
+		return q, usageError{errors.New("--every is missing: say how often, for instance --every 24h")}
+	}
+	if old != nil && !set("every") {
+		q.Every = old.Every
+	}
+	if old != nil && !set("keep") {
+		q.Keep = old.Keep
+	}
+	if !set("at") {
+		return q, nil // the daemon keeps the time
+	}
+	first, err := nextClock(at, time.Now())
+	q.First = &first
+	return q, err
 }
 
 // nextClock is when a clock shows HH:MM next.

@@ -104,7 +104,7 @@ func createCommand() *cobra.Command {
 				return err
 			}
 			if s.Image != "" {
-				q.FromImage = assemble.LeftToImage(c.Flags())
+				q.FromImage = append(assemble.LeftToImage(c.Flags()), "check_commands")
 			}
 			if dry {
 				return try(ctx, c.OutOrStdout(), a, q)

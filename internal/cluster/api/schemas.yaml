@@ -269,7 +269,7 @@
         "start": {"type":"boolean"}
         "dry_run": {"type":"boolean","description":"create nothing; the response is a VM whose primary shows where it would start now"}
         "spec": {"$ref":"#/components/schemas/Spec"}
-        "from_image": {"items":{"type":"string","enum":["cpus","memory"]},"type":"array","description":"FromImage lists those of cpus and memory that are only defaults, which the image's hardware replaces."}
+        "from_image": {"items":{"type":"string","enum":["cpus","memory","check_commands"]},"type":"array","description":"FromImage lists those of cpus and memory that are only defaults, which the image's hardware replaces. With check_commands, the image's checks are added to those of the spec."}
     DeadRequest:
       type: object
       description: "DeadRequest confirms that machines are off, and asks for all the steps that let their VMs continue."
@@ -679,6 +679,7 @@
         "machine_versions": {"items":{"type":"integer"},"type":"array","description":"machine versions that the host can run"}
         "disk_size": {"type":"integer","format":"int64","description":"bytes of the file system for replicated disks"}
         "disk_free": {"type":"integer","format":"int64"}
+        "sandbox_gap": {"type":"string","description":"why the replicas on the host are not fully sandboxed"}
         "health": {"type":"string","enum":["up","degraded","down","unknown"],"description":"Up, degraded, down or unknown; also of a witness."}
         "maintenance": {"type":"string","enum":["entering","ready"],"description":"of a host that is being evacuated; ready means safe to switch off"}
         "entrances": {"items":{"type":"object"},"type":"array","description":"Of a host that is being evacuated: the vm and address of each routed address that may still arrive through it."}
@@ -938,7 +939,7 @@
       properties:
         "every_seconds": {"type":"integer","minimum":60,"format":"int64"}
         "keep": {"type":"integer","maximum":1000,"minimum":1,"description":"the newest so many of them"}
-        "first": {"type":"string","format":"date-time","description":"default: now"}
+        "first": {"type":"string","format":"date-time","description":"default: in step with the old schedule, or else now"}
     Seconds:
       type: object
       description: "Seconds is the time that a VM has spent in each state."

@@ -46,7 +46,7 @@ func (cs *controllers) report(ctx context.Context, c *etcd.Client) error {
 	}
 	alive := cs.executor.Alive()
 	alive.CanArchive, alive.Archived, alive.Fence = true, cs.shipper.Reports(), cs.fences.Found()
-	alive.Addresses = cs.addresses.Reports()
+	alive.Addresses, alive.SandboxGap = cs.addresses.Reports(), cs.local.SandboxGap()
 	tried, before := cs.announcer.State(c)
 	cs.announcer.Announce(ctx, c, alive)
 	_, failed := cs.announcer.State(c)

@@ -50,6 +50,8 @@ type Alive struct {
 	Tasks          bool `json:"tasks,omitempty"`           // its daemon runs tasks, and honours deletion protection
 	Reserves       bool `json:"reserves,omitempty"`        // its planner counts the memory by which copies grow
 
+	SandboxGap string `json:"sandbox_gap,omitempty"` // why its replicas are not fully sandboxed
+
 	CanArchive bool                `json:"can_archive,omitempty"`
 	Archived   map[string]Archived `json:"archived,omitempty"` // by VM, of its primaries
 

@@ -14,7 +14,8 @@ import (
 
 // Adopt gives a new VM the hardware of the machine that its image was imported from, except for the disks.
 // It replaces cpus and memory only if open lists them, and the other settings only where none is
-// given. A card of the machine that has no --network is disconnected. The caller must check the result.
+// given. If open lists check_commands, the image's checks are added to those that are given.
+// A card of the machine that has no --network is disconnected. The caller must check the result.
 func Adopt(s *client.Spec, h image.Hardware, open []string) {
 	if slices.Contains(open, "cpus") {
 		s.CPUs = cmp.Or(h.CPUs, s.CPUs)
@@ -29,8 +30,8 @@ func Adopt(s *client.Spec, h image.Hardware, open []string) {
 	if h.NoFreeze && s.GuestFreeze == nil {
 		s.GuestFreeze = new(false)
 	}
-	if len(s.CheckCommands) == 0 {
-		s.CheckCommands = h.CheckCommands
+	if len(s.CheckCommands) == 0 || slices.Contains(open, "check_commands") {
+		s.CheckCommands = withChecks(s.CheckCommands, h.CheckCommands)
 	}
 	list := s.Networks()
 	for len(list) < len(h.MACs) {
@@ -51,6 +52,28 @@ func Adopt(s *client.Spec, h image.Hardware, open []string) {
 	if len(list) > 0 {
 		s.SetNetworks(list)
 	}
+}
+
+// containersCheck is the name of the check that a Compose guest gets from its image.
+const containersCheck = "containers"
+
+// KeepImageCheck returns new check commands for a VM, and among them the check that the VM had from its image.
+func KeepImageCheck(given, old []string) []string {
+	return withChecks(given, slices.DeleteFunc(slices.Clone(old), func(text string) bool {
+		c, err := ParseCheckCommand(text)
+		return err != nil || c.Name != containersCheck
+	}))
+}
+
+// withChecks adds check commands to a list, except those whose name the list has.
+func withChecks(list, more []string) []string {
+	name := func(text string) string { c, _ := ParseCheckCommand(text); return c.Name } // the caller's validation reports an error
+	for _, text := range more {
+		if !slices.ContainsFunc(list, func(own string) bool { return name(own) == name(text) }) {
+			list = append(slices.Clip(list), text)
+		}
+	}
+	return list
 }
 
 // OnBuses returns a VM's disks with the buses of its image wherever none is given.

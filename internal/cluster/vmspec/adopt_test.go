@@ -46,3 +46,16 @@ func TestImportLimits(t *testing.T) {
 		t.Error("the limits in package image are not those of a VM")
 	}
 }
+
+// A check command is added to that of the image, unless it has the same name.
+func TestImageCheckStays(t *testing.T) {
+	const theirs, slower = "check-containers,name=containers", "check-containers,name=containers,period=5m"
+	for given, want := range map[string]int{"pg_isready": 2, slower: 1} {
+		s := client.Spec{CheckCommands: []string{given}}
+		Adopt(&s, image.Hardware{CheckCommands: []string{theirs}}, []string{"check_commands"})
+		changed := KeepImageCheck([]string{given}, []string{"redis-cli ping", theirs})
+		if len(s.CheckCommands) != want || len(changed) != want || changed[0] != given {
+			t.Errorf("with %q a new VM has %q, and a changed one %q", given, s.CheckCommands, changed)
+		}
+	}
+}

@@ -254,6 +254,9 @@ func (s *sequence) schedule() bool {
 		return false
 	}
 	began := time.Now()
+	if s.infos[s.vm].Schedule != nil { // The command would keep the old time.
+		_ = s.client().Schedule(s.T.Context(), s.vm, client.ScheduleRequest{Every: 3600, Keep: 1, First: &began}) // The sequence goes on in any case.
+	}
 	s.tandem("snapshot schedule %s --every 1h --keep 1", s.vm)
 	_ = retry(settleTime, func() error { // The sequence goes on in any case.
 		list, _ := s.client().Snapshots(s.T.Context(), s.vm)

@@ -106,6 +106,9 @@ func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (no
 			return none, api.Refuse("there are parameters for %.63q, which is not a server of this cluster: see tandem nodes", server)
 		}
 	}
+	if err := as.keepFields(ctx, s.AgentOf(v, a.Address), &a); err != nil {
+		return none, err
+	}
 	if err := ocf.Check(a, s.ServerNames()...); err != nil {
 		return none, api.Fail(http.StatusBadRequest, err)
 	}
@@ -115,6 +118,26 @@ func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (no
 		record.Sealed = string(text)
 	}
 	return none, as.save(ctx, c, s, v, append(otherAgents(s, v, a.Address), record), fmt.Sprintf("move %v with the agent %s", a.Address, a.Agent))
+}
+
+// keepFields gives an agent what the request wants to keep of the one that it replaces, if both are the same program.
+func (as *Agents) keepFields(ctx context.Context, was registry.AddressAgent, a *client.AddressAgent) error {
+	kept := api.KeptFields(ctx)
+	if was.Public.Agent != a.Agent {
+		return nil
+	}
+	if slices.Contains(kept, "timeout_seconds") {
+		a.Timeout = was.Public.Timeout
+	}
+	if slices.Contains(kept, "secrets") {
+		whole, err := was.Open(as.Records.OpenSecret)
+		if err != nil {
+			return api.Refuse("the stored secrets can't be read here (%w): give them again with --secrets-stdin", err)
+		}
+		a.Secrets = whole.Secrets
+		maps.DeleteFunc(a.Secrets, func(name, _ string) bool { _, given := a.Parameters[name]; return given })
+	}
+	return nil
 }
 
 // Delete removes the agent of an address. The address stays where it is.

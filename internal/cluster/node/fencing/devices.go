@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"reflect"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -73,12 +74,15 @@ func (ds *Devices) List(ctx context.Context) ([]client.FenceInfo, error) {
 
 // Set stores the device of a server. It stays tested if only its passwords change.
 func (ds *Devices) Set(ctx context.Context, host string, d client.FenceDevice) (struct{}, error) {
-	if err := fence.Check(d); err != nil {
-		return struct{}{}, api.Refuse("%v", err)
-	}
 	c, s, err := ds.records.Load(ctx)
+	if err == nil {
+		err = ds.keepPassword(ctx, s.FenceDevices[host], &d)
+	}
 	if err != nil {
 		return struct{}{}, err
+	}
+	if err := fence.Check(d); err != nil {
+		return struct{}{}, api.Refuse("%v", err)
 	}
 	partner, err := partnerOf(s, host)
 	if err != nil {
@@ -94,6 +98,22 @@ func (ds *Devices) Set(ctx context.Context, host string, d client.FenceDevice) (
 		record.Tested, record.Timed = was.Tested, was.Timed
 	}
 	return struct{}{}, c.SaveFenceDevice(ctx, s, host, &record)
+}
+
+// keepPassword gives a device the password of the one that it replaces, if the request asks for that and the agent is the same.
+func (ds *Devices) keepPassword(ctx context.Context, was registry.FenceDevice, d *client.FenceDevice) error {
+	const password = "password"
+	if !slices.Contains(api.KeptFields(ctx), password) || was.Public.Agent != d.Agent || d.Options == nil {
+		return nil
+	}
+	before, err := was.Open(ds.local.OpenSecret)
+	if err != nil {
+		return api.Refuse("the stored password can't be read here (%w): give it again with --password-stdin", err)
+	}
+	if value, had := before.Options[password]; had {
+		d.Options[password] = value
+	}
+	return nil
 }
 
 // partnerOf names the server that would fence a host.

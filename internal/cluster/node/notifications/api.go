@@ -59,15 +59,18 @@ func (nt *Notifier) GetNotifications(ctx context.Context) ([]client.Notification
 }
 
 // PutNotification adds or replaces a target.
-func (nt *Notifier) PutNotification(ctx context.Context, name string, t client.NotifyTarget) (struct{}, error) {
-	t.Name = name
-	if !etcd.ValidName(t.Name) {
-		return struct{}{}, api.Refuse("%.80q is not a valid name: use at most 63 letters, digits, '-', '_' and '.'", t.Name)
-	}
-	if err := t.Check(); err != nil {
-		return struct{}{}, api.Refuse("%w", err)
+func (nt *Notifier) PutNotification(ctx context.Context, name string, given client.NotifyTarget) (struct{}, error) {
+	given.Name = name
+	if !etcd.ValidName(name) {
+		return struct{}{}, api.Refuse("%.80q is not a valid name: use at most 63 letters, digits, '-', '_' and '.'", name)
 	}
 	return struct{}{}, nt.editLedger(ctx, func(l *notify.Ledger) error {
+		t := given
+		old, _ := l.Target(name)
+		t.Keep(old, api.KeptFields(ctx))
+		if err := t.Check(); err != nil {
+			return api.Refuse("%w", err)
+		}
 		if oldest, machines := nt.records.Newest().OldestRelease(); oldest < client.Release08 && len(machines) > 0 && t.NeedsRelease08() {
 			return api.Refuse("%s runs a release that sends no heartbeats, reminders or reports: upgrade it first", machines[0])
 		}

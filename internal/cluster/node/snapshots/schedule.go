@@ -70,6 +70,9 @@ func (sc *Scheduler) Set(ctx context.Context, name string, q client.ScheduleRequ
 	}
 	if old := s.Schedule(v); old != nil {
 		next.Taken = old.Taken
+		if ahead := old.Next.Sub(next.Next); q.First == nil && ahead > 0 { // It keeps its time of day, also with a shorter interval.
+			next.Next = old.Next.Add(-ahead.Truncate(time.Duration(q.Every) * time.Second))
+		}
 	}
 	if err := c.SaveSchedule(ctx, s, v.Name, &next); err != nil {
 		return client.Schedule{}, err

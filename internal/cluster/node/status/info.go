@@ -94,7 +94,7 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 	survey := judge.SurveyOf(s, time.Now())
 	for _, h := range s.Nodes {
 		a, up := s.Alive[h.Name]
-		i := client.NodeInfo{Node: h, State: "down", CPUs: a.CPUs, Memory: a.Memory, Versions: a.Versions, Self: h.Name == rp.records.Self()}
+		i := client.NodeInfo{Node: h, State: "down", CPUs: a.CPUs, Memory: a.Memory, Versions: a.Versions, SandboxGap: a.SandboxGap, Self: h.Name == rp.records.Self()}
 		switch {
 		case h.Witness:
 			i.State = "witness"
