@@ -89,7 +89,7 @@ func TestMoveToStoreWithTLS(t *testing.T) {
 	}
 	protected(1)
 	to := "nbds://10.99.0.1:10809/web?tls-certificates=" + world
-	l.Ask("n1", "disk", "move", "web", "0", to)
+	l.Ask("n1", "disk", "move", "web", "0", to, "--yes")
 	v := protected(1)
 	l.Ask("n1", "ft", "test-failover", "web", "--yes")
 	if v = protected(v.Epoch + 1); v.Spec.Disks[0].Address() != to {

@@ -3,6 +3,7 @@
 package disks
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -101,7 +102,8 @@ func checkDetach(s *registry.Snapshot, v client.VM, disk string) error {
 func (dr *Drives) Delete(ctx context.Context, id string) (struct{}, error) {
 	disk := world.ReplicatedPrefix + strings.TrimPrefix(id, world.ReplicatedPrefix)
 	AwaitClosed(ctx, dr.records, disk)
-	return struct{}{}, dr.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
+	var held error // by the gate. Retry would repeat a dry run, whose answer is not a refusal.
+	err := dr.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		if v, used := observe.UserOf(s, disk); used && !v.Deleted {
 			return api.Refuse("%s is a disk of the VM %s: detach it first, or use tandem delete %s --delete-disks", disk, v.Name, v.Name)
 		}
@@ -123,8 +125,8 @@ func (dr *Drives) Delete(ctx context.Context, id string) (struct{}, error) {
 		if len(owners) == 0 && len(observe.HoldersOf(s, disk)) == 0 {
 			return api.NotFound("replicated disk", id)
 		}
-		if err := api.Gate(ctx, LossOfDeletion(disk)...); err != nil {
-			return err
+		if held = api.Gate(ctx, LossOfDeletion(disk)...); held != nil {
+			return nil
 		}
 		for _, v := range owners {
 			specs.ForgetDetached(&v, disk)
@@ -134,4 +136,5 @@ func (dr *Drives) Delete(ctx context.Context, id string) (struct{}, error) {
 		}
 		return Discard(ctx, c, s, disk)
 	})
+	return struct{}{}, cmp.Or(err, held)
 }
