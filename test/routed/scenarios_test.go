@@ -69,7 +69,9 @@ func TestHangingCall(t *testing.T) {
 		w.awaitConditions("a", 10*second, condition.AddressAgentFailing, condition.AddressElsewhere)
 		w.setAgent()
 		w.await("b calls the new agent", 5*second, func() bool { return w.calls["b"] == 3 })
-		w.ask("a", func(ctx context.Context, api *client.Client) error { return api.DeleteWithDisks(client.Confirmed(ctx), vm) })
+		w.ask("a", func(ctx context.Context, api *client.Client) error {
+			return api.DeleteWithDisks(client.Confirmed(ctx), vm)
+		})
 		w.Sleep(minute)
 	})
 }
@@ -120,7 +122,9 @@ func TestBrokenAgent(t *testing.T) {
 		}
 		w.broken = ""
 		w.awaitConditions("a", 2*minute)
-		w.ask("a", func(ctx context.Context, api *client.Client) error { return api.DeleteWithDisks(client.Confirmed(ctx), vm) })
+		w.ask("a", func(ctx context.Context, api *client.Client) error {
+			return api.DeleteWithDisks(client.Confirmed(ctx), vm)
+		})
 		w.await("the agent is deleted with its VM", minute, func() bool { return w.storedAgent() == "" })
 	})
 }
