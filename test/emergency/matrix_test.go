@@ -3,10 +3,13 @@
 package emergency
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
 	"tandem/test/matrix"
 )
 
@@ -33,5 +36,26 @@ func TestMatrix(t *testing.T) {
 		simulate(t, c.Setup, func(w *world) {
 			w.play(strings.ReplaceAll(mishaps[c.Mishap], "L", w.servers()[len(w.servers())-1]) + "; reunite")
 		})
+	})
+}
+
+// A backup is cut off from a majority, which serves on and is lost later. Its server has heard that, so nothing is lost unasked.
+func TestOutlivedByMajority(t *testing.T) {
+	for _, shape := range []registry.Shape{registry.Witnessed, registry.Several} {
+		for _, card := range []nic.Kind{nic.KindBridge, nic.KindRouted} {
+			t.Run(fmt.Sprint(shape, card), func(t *testing.T) {
+				simulate(t, matrix.Setup{Card: card, Disk: volume.KindReplicated, Shape: shape, Backups: 1}, func(w *world) {
+					lost := map[registry.Shape]string{registry.Witnessed: "a w", registry.Several: "a c"}[shape]
+					w.play("cut b; 30s; off-but b; 20s; confirm b " + lost + "; 30s; serving -; reunite")
+				})
+			})
+		}
+	}
+}
+
+// The records of an only server go back in time, while its store keeps the VM's epoch.
+func TestOldRecordsWithStore(t *testing.T) {
+	simulate(t, matrix.Setup{Card: nic.KindRouted, Disk: volume.KindStore, Shape: registry.Single}, func(w *world) {
+		w.play("off a; save a; on a; paired; " + strings.Repeat("stop a; 5s; start a; 10s; ", 8) + "off a; put-back a; on a; 30s; serving a")
 	})
 }

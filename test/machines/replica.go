@@ -128,7 +128,7 @@ func (r *Replica) boot() {
 	var opened func()
 	opened = func() {
 		switch isBehind, err := r.openAtBoot(); {
-		case isBehind && slices.Contains(r.args, "--skip-epochs") && r.epoch < first+site.MaxSkipped:
+		case isBehind && r.epoch < first+site.MaxSkipped:
 			r.claim(nil, opened)
 		case err != nil:
 			r.end(control.Result{End: control.EndFailed, Why: err.Error()})

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"tandem/client"
@@ -147,8 +148,11 @@ func (r *Replica) withSite(f func(*sharedDevices)) {
 
 func (r *Replica) openAtBoot() (isBehind bool, err error) {
 	r.withSite(func(s *sharedDevices) {
-		s.devices, err = s.site.OpenNow(event.Epoch(r.epoch))
-		isBehind = s.site.IsBehind(event.Epoch(r.epoch), err)
+		if slices.Contains(r.args, "--skip-epochs") {
+			s.devices, isBehind, err = s.site.OpenForBoot(event.Epoch(r.epoch))
+		} else {
+			s.devices, err = s.site.OpenNow(event.Epoch(r.epoch))
+		}
 	})
 	return isBehind, err
 }

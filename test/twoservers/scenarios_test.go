@@ -48,6 +48,7 @@ func TestClusterOfTwo(t *testing.T) {
 		"a witness comes and goes":        "vms; witness; 15s; says a [protected]; off w; 5s; remove w; 60s; paired; says a no-witness; paused x 200ms; paused y 200ms; off b; 5s; serving a -",
 		"a metered witness":               "witness; vms; 10s; leader witness; metered; 50s; leader server; says a [protected]; paused x 200ms; off a; 5s; serving b b",
 		"a backup is seen to fall behind": "bridges; vms; cut a; 20s; off a; kill b; on b; 10s; dead a; 40s; serving - b; says b --from-stale; connect a; on a; paired",
+		"missing pulses are reported":     "routed; vms; calm; no-pulses b; 40s; warns no-pulses",
 		"also if pulses are filtered":     "routed; vms; no-pulses b; cut a; 30s; off a; 20s; confirm a; forecast stale; 40s; serving - b",
 		// This is the control for the check of lost writes.
 		"an operator overrules too late": "vms; cut a; 10s; off a; may-lose; dead a; 5s; lost 1; connect a; on a; paired; says b disk-set-aside",
@@ -67,6 +68,7 @@ func TestFencing(t *testing.T) {
 		"a daemon is stopped":            armed + "kill b; 40s; on b; 10s; crash b; 5s; serving a a; paused x 2s; paused y 2s; fenced 0 0",
 		"a daemon forgets no promise":    armed + "bmc-down b; cut a; kill a; on a; 40s; serving b b",
 		"the witness is away":            "witness; " + armed + "off w; 15s; cut b; 30s; serving a a; fenced 0 1; on w; connect b; on b; paired; boots 0",
+		"pulses are filtered":            "routed; " + armed + "no-pulses a; no-pulses b; 40s; fails-over no: there is no witness; port a; port b; cut a; 40s; serving a b",
 		"a device fails":                 armed + "bmc-down b; 90s; warns fence-failing; cut b; 40s; serving b b",
 		"the wrong machine":              "witness; device b w; refused device a w: the device of b; refused test b: still needed; evacuate b; refused test b: controls another machine; 15s; warns never switched",
 		"the device controls the tester": "device b a; evacuate b; begin-test b; 10s; on a; 40s; fenced 1 0; warns never switched",

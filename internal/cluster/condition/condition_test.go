@@ -105,7 +105,7 @@ func TestTable(t *testing.T) {
 func TestStanding(t *testing.T) {
 	eachPair(func(a, b client.ConditionKind) {
 		left := List("db", Standing([]Finding{{Kind: a}, {Kind: b}}))
-		stopped := slices.Contains([]client.ConditionKind{Off, PoweredOff, NotRunning, WaitsForEtcd, WaitsForProof}, a)
+		stopped := slices.Contains([]client.ConditionKind{Off, PoweredOff, NotRunning, WaitsForEtcd, WaitsForProof, TakeoverWaits}, a)
 		asked := Of(b).Affects == Guest && b != GuestCrashed && b != WaitsForEtcd || b == CheckWarning
 		if want := asked && (stopped || a == GuestCrashed && Of(b).Is(Transient)); left.Has(b) == want {
 			t.Errorf("%s supersedes %s: %v, want %v", a, b, !want, want)

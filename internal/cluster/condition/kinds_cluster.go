@@ -70,6 +70,10 @@ var (
 		Remedy:   "Repair the target, or correct it with tandem notify add. Then run tandem notify test {subject}.",
 		Guide:    "notifications.md#when-a-target-takes-no-messages",
 		Commands: []string{"tandem notify list  # why the last attempt has failed", "tandem notify test NAME  # after the repair"}})
+	NoPulses = clusterKinds.declare("no-pulses", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "One of two servers does not hear the other on the clients' network. It could not tell a cut cable from a failure, so it uses no fence device, and tandem cluster dead may continue an outdated backup.",
+		Remedy: "Let UDP port 7372 through between the servers' own addresses on that network, also in a provider's firewall.",
+		Guide:  "two-servers.md#when-a-server-fails", Commands: []string{"tandem nodes --format json  # the addresses, as pulse_addresses"}})
 	FenceFailing = clusterKinds.declare("fence-failing", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
 		Means:  "A server's fence device fails its rehearsal or was never tested, so it is not used.",
 		Remedy: "Repair the device or correct it with tandem fence set, and test a new one with tandem fence test {subject}.",

@@ -24,6 +24,11 @@ var (
 		Means:  "The primary's server is silent and holds the tie-breaker. It may have continued alone, so no other copy may.",
 		Remedy: "Bring {host} back. If it is really off, tandem cluster dead {host} shows how the VM would continue, and asks.",
 		Guide:  "emergency.md", Commands: []string{seeAdvice, declareDead}})
+	TakeoverWaits = vmKinds.declare("takeover-waits", Meaning{
+		Severity: critical, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Outside, Message: notify.Down, Supersedes: Probed,
+		Means:  "A backup has won the VM, but it can't continue before it has locked the old primary out of a store or a switch, which is down.",
+		Remedy: "Bring that store or switch back. The VM then continues by itself.",
+		Guide:  "operations.md#failures-with-a-store-or-a-switch", Commands: []string{seeEvents}})
 	NotRunning = vmKinds.declare("not-running", Meaning{
 		Severity: critical, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Obvious, Message: notify.Down, Supersedes: Probed,
 		Means:  "The VM should run, but no copy does.",

@@ -16,6 +16,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/control"
 	"tandem/internal/host/site"
 )
 
@@ -216,4 +217,19 @@ func dependsOn(i *client.VMInfo, subject string) bool {
 	needsQuorum := quorum && i.FT
 	uses := slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Subject() == subject })
 	return i.Power && (needsQuorum || uses)
+}
+
+// stuckTakeoverRule finds a backup that has won the claim, and waits for a store or a switch before it goes live.
+func stuckTakeoverRule(i *client.VMInfo, f Facts) []condition.Finding {
+	for _, part := range i.Health {
+		if part.State != client.Down || part.Kind != client.KindStore && part.Kind != client.KindSwitch {
+			continue
+		}
+		for host, c := range f.copies {
+			if c.Alive && c.State == control.Fencing {
+				return []condition.Finding{{Kind: condition.TakeoverWaits, Host: host, Summary: "the VM is down, because its backup on " + host + " needs the " + part.Kind + " " + part.Name + " to take over"}}
+			}
+		}
+	}
+	return nil
 }

@@ -149,3 +149,16 @@ func (sv Survey) fenceRule() (list []condition.Finding) {
 	}
 	return list
 }
+
+// pulseRule finds the servers whose pulses do not arrive, unless a failed uplink explains that.
+func (sv Survey) pulseRule(v *View) (list []condition.Finding) {
+	if slices.ContainsFunc(v.Components, func(c client.Component) bool { return client.LeadsToLAN(c.Kind) && c.Failed() }) {
+		return nil
+	}
+	for _, h := range sv.nodes {
+		if partner, _ := sv.snapshot.Partner(h.Name); sv.alive[h.Name] && sv.snapshot.Alive[partner.Name].MissesPulses && !h.Witness {
+			list = append(list, condition.Finding{Kind: condition.NoPulses, Subject: h.Name, Summary: "the pulses of " + h.Name + " do not reach " + partner.Name})
+		}
+	}
+	return list
+}

@@ -47,11 +47,19 @@ func parsePulse(frame []byte) (_ Pulse, ok bool) {
 }
 
 // exitToward returns the device on which the network would ask for an address, and this machine's address there. That has the same IP
-// version if possible. It is zero if the device has none.
+// version if possible. It is zero if neither that device nor the loopback device has one.
 func exitToward(ip netip.Addr) (device string, own netip.Addr) {
 	network, _ := route.Survey() // without it, there is no device
 	d, _ := network.Uplink(ip)
-	usable := slices.DeleteFunc(slices.Clone(d.Subnets), func(p netip.Prefix) bool { return !p.Addr().IsGlobalUnicast() || p.Addr() == ip })
+	usableOn := func(d route.Device) []netip.Prefix {
+		return slices.DeleteFunc(slices.Clone(d.Subnets), func(p netip.Prefix) bool { return !p.Addr().IsGlobalUnicast() || p.Addr() == ip })
+	}
+	usable := usableOn(d)
+	for _, other := range network.Devices {
+		if len(usable) == 0 && d.Name != "" && other.Loopback { // as with unnumbered BGP
+			usable = usableOn(other)
+		}
+	}
 	if len(usable) == 0 {
 		return "", netip.Addr{}
 	}

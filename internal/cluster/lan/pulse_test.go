@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"tandem/internal/base/tooltest"
+
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 )
@@ -31,5 +33,21 @@ func TestPulseFilter(t *testing.T) {
 				t.Errorf("type %#x with %q: the filter passes %d bytes, and the pulse is %x, %v", c.etherType, magic, passed, got, ok)
 			}
 		}
+	}
+}
+
+// With unnumbered BGP, a server's address is on its loopback device.
+func TestAddressToward(t *testing.T) {
+	for _, device := range []string{"up0", "lo"} {
+		t.Run(device, func(t *testing.T) {
+			if !tooltest.Isolated(t, 0) {
+				return
+			}
+			tooltest.IP(t, "link add up0 type veth peer name peer0", "link set lo up", "link set up0 up", "link set peer0 up",
+				"addr add 192.0.2.1/32 dev "+device, "route add 0.0.0.0/0 via inet6 fe80::1 dev up0")
+			if got := AddressToward("198.51.100.7"); got.String() != "192.0.2.1" {
+				t.Errorf("the address for pulses is %v", got)
+			}
+		})
 	}
 }

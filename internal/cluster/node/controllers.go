@@ -77,6 +77,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "replicas", Wakes: on(&n.local.Kicks), Every: tick, Vital: true, Pass: cs.keepReplicas},
 		{Name: "entrance", Wakes: on(changed, &n.entrance.Changed), Every: second, Pass: n.entrance.Keep},
 		{Name: "tie-breaker", Wakes: on(changed, &n.local.Kicks, &n.ties.Due), Every: second, Pass: n.ties.Keep},
+		{Name: "waiting backups", Every: second, Pass: n.rescuer.NewBackupWatch()},
 		{Name: "pulses", Every: evidence.PulseEvery, Pass: observing(n.evidence.SendPulses)},
 		{Name: "pulse addresses", Wakes: on(changed, &n.entrance.Changed), Every: 10 * second, Pass: cs.viewing(n.evidence.ReportAddresses)},
 		{Name: "fence device", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.fences.Rehearse))},

@@ -93,6 +93,8 @@ func (s *Snapshot) FenceTrouble(host string) (trouble string, pending bool) {
 		return "it has never switched that server off: run tandem fence test " + host + " on " + partner.Name, false
 	case found.ID != d.ID:
 		return partner.Name + " has not asked it yet", true
+	case s.Alive[partner.Name].MissesPulses:
+		return partner.Name + " could not tell whether " + host + " is only cut off, because no pulses arrive from it", false
 	case found.TooSlow:
 		return "an order would come too late for " + host + ": finish the upgrade of that server, or else shorten the VMs' failover times", false
 	}

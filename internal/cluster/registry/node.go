@@ -57,6 +57,8 @@ type Alive struct {
 
 	Addresses []AddressReport `json:"addresses,omitempty"` // of its copies' routed cards
 
+	MissesPulses bool `json:"misses_pulses,omitempty"` // those of the other of two servers do not arrive
+
 	Fence  FenceRehearsal    `json:"fence,omitzero"`
 	Health *Report           `json:"health,omitempty"` // older daemons report none
 	Lacks  map[string]string `json:"lacks,omitempty"`  // by VM: why it can't run a copy, such as a missing boot file or bridge

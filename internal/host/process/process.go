@@ -97,7 +97,7 @@ type Copy struct {
 	Generation                       uuid.UUID // the VM generation ID; zero for the machine's own at a boot, and a new one at a resume
 	Resume                           string    // snapshot whose machine a primary goes on with, in place of a boot; empty for none
 
-	// SkipEpochs lets a primary claim further epochs at its start, for as long as a disk or a switch knows a later one.
+	// SkipEpochs lets a primary claim further epochs at its start, for as long as a disk or a switch knows a later one, or a shared disk the same.
 	SkipEpochs bool
 
 	// Ended, if set, is told the last entry of the log when the VM has ended in order.
@@ -115,15 +115,7 @@ func (d *Copy) Primary(ctx context.Context, epoch event.Epoch, force bool) (code
 		return 0, err
 	}
 	defer c.close()
-	if epoch, err = c.claimNext(epoch, force); err != nil {
-		return 0, err
-	}
-	devices, err := c.site.OpenNow(epoch)
-	for last := epoch + site.MaxSkipped; c.SkipEpochs && epoch < last && c.site.IsBehind(epoch, err); {
-		if epoch, err = c.claimNext(epoch+1, force); err == nil {
-			devices, err = c.site.OpenNow(epoch)
-		}
-	}
+	epoch, devices, err := c.claimAndOpen(epoch, force)
 	if err != nil {
 		return 0, err
 	}
@@ -563,4 +555,23 @@ func (c *running) claimNext(epoch event.Epoch, force bool) (event.Epoch, error) 
 		return 0, fmt.Errorf("epoch %d of this VM belongs to another process (%s): stop that process first", cur.Epoch, cur.Owner)
 	}
 	return epoch, nil
+}
+
+// claimAndOpen claims the epoch of a boot, and opens the devices in it.
+func (c *running) claimAndOpen(epoch event.Epoch, force bool) (_ event.Epoch, devices world.Devices, err error) {
+	for skipped := 0; ; skipped++ {
+		if epoch, err = c.claimNext(epoch, force); err != nil {
+			return 0, devices, err
+		}
+		isBehind := false
+		if c.SkipEpochs {
+			devices, isBehind, err = c.site.OpenForBoot(epoch)
+		} else {
+			devices, err = c.site.OpenNow(epoch)
+		}
+		if !isBehind || skipped == site.MaxSkipped {
+			return epoch, devices, err
+		}
+		epoch++
+	}
 }

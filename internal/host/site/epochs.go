@@ -74,8 +74,8 @@ func (d *sharedDisks) check(address string, user wire.User, takeover event.Epoch
 	return nil
 }
 
-// takeOver opens the devices for a backup that has won an epoch.
-func (s *Site) takeOver(epoch event.Epoch) (d world.Devices, err error) {
+// openUnused opens the devices, unless another copy has opened a shared disk in the same epoch or a later one.
+func (s *Site) openUnused(epoch event.Epoch) (d world.Devices, err error) {
 	errs := make([]error, len(s.cfg.Slots))
 	var asking sync.WaitGroup
 	for i, slot := range s.cfg.Slots {
@@ -85,9 +85,15 @@ func (s *Site) takeOver(epoch event.Epoch) (d world.Devices, err error) {
 		})
 	}
 	asking.Wait()
-	if err = errors.Join(errs...); err == nil {
-		d, err = s.OpenNow(epoch)
+	if err = errors.Join(errs...); err != nil {
+		return d, err
 	}
+	return s.OpenNow(epoch)
+}
+
+// takeOver opens the devices for a backup that has won an epoch.
+func (s *Site) takeOver(epoch event.Epoch) (world.Devices, error) {
+	d, err := s.openUnused(epoch)
 	if hasLaterEpoch(err) {
 		return d, s.explainRefusal(epoch, err)
 	}
@@ -101,16 +107,16 @@ func hasLaterEpoch(err error) bool {
 // MaxSkipped is how many epochs one start skips at most.
 const MaxSkipped = 64
 
-// IsBehind reports whether OpenNow has failed because a disk or a switch knows a later epoch than the arbiter. A server that was
-// confirmed to be off may have used such epochs.
-func (s *Site) IsBehind(epoch event.Epoch, failure error) bool {
-	if !errors.Is(failure, nbd.ErrFenced) {
-		return hasLaterEpoch(failure)
+// OpenForBoot is OpenNow for a primary that may skip epochs, because the arbiter may lack some that were used. isBehind says that it
+// needs a later one. An epoch that a shared disk already knows does not do, because it would not fence the copy that has used it.
+func (s *Site) OpenForBoot(epoch event.Epoch) (d world.Devices, isBehind bool, err error) {
+	if d, err = s.openUnused(epoch); !errors.Is(err, nbd.ErrFenced) {
+		return d, hasLaterEpoch(err), err
 	}
-	return slices.ContainsFunc(s.cfg.Slots, func(slot Slot) bool { // a store also refuses a disk that somebody else has
+	return d, slices.ContainsFunc(s.cfg.Slots, func(slot Slot) bool { // a store also refuses a disk that somebody else has
 		v, ctx := volume.Of(slot.Disk), context.Background()
-		return v != nil && hasLaterEpoch(v.CheckEpoch(ctx, s.userFor(slot), epoch)) && v.CheckEpoch(ctx, s.userFor(slot), math.MaxInt64) == nil
-	})
+		return v != nil && hasLaterEpoch(v.CheckEpoch(ctx, s.userFor(slot), max(epoch-1, 1))) && v.CheckEpoch(ctx, s.userFor(slot), math.MaxInt64) == nil
+	}), err
 }
 
 // explainRefusal decides whether a device's refusal is final. It is not if the arbiter has a later claim, because a backup may

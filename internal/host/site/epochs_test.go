@@ -135,15 +135,20 @@ func TestOutbidBackup(t *testing.T) {
 	}
 }
 
-// Only a later epoch of the same VM is a reason to skip epochs.
-func TestIsBehind(t *testing.T) {
+// Only an epoch of the same VM is a reason to skip epochs. The newest one is too, or both copies could write.
+func TestOpenForBoot(t *testing.T) {
 	disk := Slot{Disk: newStore(t)}
 	newStoredCopy(t, disk).boot(5)
-	for vm, want := range map[string]bool{"db": true, "other": false} {
+	for _, want := range []struct {
+		vm              string
+		epoch           event.Epoch
+		isBehind, opens bool
+	}{{"db", 1, true, false}, {"db", 2, true, false}, {"db", 5, true, false}, {"other", 2, false, false}, {"db", 6, false, true}} {
 		c := newStoredCopy(t, disk)
-		c.user.VM = vm
-		if _, err := c.OpenNow(2); err == nil || c.IsBehind(2, err) != want {
-			t.Errorf("%s is refused with %v, and should be behind: %v", vm, err, want)
+		c.user.VM = want.vm
+		devices, isBehind, err := c.OpenForBoot(want.epoch)
+		if c.devices = devices; isBehind != want.isBehind || (err == nil) != want.opens {
+			t.Errorf("%+v: behind %v, %v", want, isBehind, err)
 		}
 	}
 }

@@ -40,6 +40,9 @@ type Collector struct {
 	lan    system.LAN
 	opened atomic.Pointer[time.Time]
 
+	partnerPulsed atomic.Bool // since the last SendPulses
+	pulseDue      time.Time   // only SendPulses uses it
+
 	// Only Collect and ReportFlushTime use these.
 	lastEvents map[string]repairEvent // by VM
 	published  map[string]registry.Evidence

@@ -60,7 +60,8 @@ func (ec *Collector) ReportAddresses(ctx context.Context, c *etcd.Client, s *reg
 func (ec *Collector) SendPulses(context.Context) {
 	s := ec.records.Last()
 	self, known := s.Node(ec.records.Self())
-	_, isPair := s.Partner(self.Name)
+	partner, isPair := s.Partner(self.Name)
+	ec.watchPulses(s, self, partner)
 	for _, h := range s.Nodes {
 		_, up := s.Alive[h.Name]
 		if needed := isPair || !up || ec.health.Current() == nil; known && needed && h.Name != self.Name {
@@ -68,6 +69,23 @@ func (ec *Collector) SendPulses(context.Context) {
 				ec.lan.SendPulse(to, pulseOf(s, self))
 			}
 		}
+	}
+}
+
+// pulsesLostAfter is how long a server that is up may go unheard. It is much longer than a lease outlasts its server.
+const pulsesLostAfter = 30 * time.Second
+
+// watchPulses notes whether the pulses of the other of two servers fail to arrive. That holds until one arrives, also while that server is down.
+func (ec *Collector) watchPulses(s *registry.Snapshot, self, partner client.Node) {
+	_, up := s.Alive[partner.Name]
+	switch now := time.Now(); {
+	case len(self.PulseAddresses) == 0, ec.partnerPulsed.Swap(false):
+		ec.pulseDue = now.Add(pulsesLostAfter)
+		ec.health.MissesPulses.Store(false)
+	case !up, ec.health.Current() == nil, ec.pulseDue.IsZero():
+		ec.pulseDue = now.Add(pulsesLostAfter)
+	case now.After(ec.pulseDue) && len(partner.PulseAddresses) > 0: // a daemon of release 0.10 has none
+		ec.health.MissesPulses.Store(true)
 	}
 }
 
@@ -81,6 +99,7 @@ func (ec *Collector) pulsed(p lan.Pulse) {
 	for _, h := range s.Nodes {
 		if h.Name != ec.records.Self() && pulseOf(s, h) == p {
 			ec.health.NoteAlive(h.Name, time.Now())
+			ec.partnerPulsed.Store(true)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -89,6 +90,8 @@ func TroubleOf(err error, failed bool) string {
 // checker holds this host's own checks. Its zero value is ready for use.
 type checker struct {
 	answered sync.Map // by device: when the LAN of each bridge and uplink has last answered
+	// MissesPulses says that the pulses of the other of two servers did not arrive when that server was last up.
+	MissesPulses atomic.Bool
 
 	mu         sync.Mutex
 	results    map[string]*result        // by subject

@@ -325,7 +325,8 @@ func (ex *Executor) startPrimary(ctx context.Context, c *etcd.Client, s *registr
 	}
 	p := &process{Token: NewToken(), Role: observe.RolePrimary, Epoch: st.Epoch}
 	more := append(ex.versionFlags(st.Version), "--epoch", fmt.Sprint(st.Epoch))
-	if slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return h.Dead != "" }) { // that server may have used epochs that the records lack
+	// The records may lack epochs that a lost server has used. An only server may have been restored, and has nobody to learn them from.
+	if len(s.Servers()) == 1 || slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return h.Dead != "" }) {
 		more = append(more, "--skip-epochs")
 	}
 	if v.GenerationID != "" {

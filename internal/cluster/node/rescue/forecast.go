@@ -30,7 +30,7 @@ import (
 func (r *Rescuer) forecast(ctx context.Context, s *registry.Snapshot, off []string, quorum bool) []client.Forecast {
 	list, outdated := []client.Forecast{}, r.outdatedCopies(ctx, s)
 	for _, v := range s.VMs {
-		o := r.forecastOf(s, v, off, quorum, slices.Contains(outdated, v.Name))
+		o := r.forecastOf(s, v, off, quorum, slices.Contains(outdated, v.Name) || !quorum && specs.MayFork(v.Spec) && r.isOutlived(v.Name))
 		unaffected := quorum && o.Fate == client.FateRuns
 		if o.Fate != "" && !unaffected {
 			list = append(list, o)
@@ -84,7 +84,7 @@ func serves(p processes.Replica) bool {
 func hearsPrimary(p processes.Replica) bool { return p.Status.State == control.Replaying }
 
 // forecastOf says what becomes of one VM. The Fate is empty for a VM that should not run. outdated says that the VM's copy on this
-// host is older than a shared disk.
+// host is older than a shared disk, or that its primary has probably gone on without it.
 func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, quorum, outdated bool) client.Forecast {
 	self, cl := r.Records.Self(), s.Claims[v.Name]
 	forecast := func(fate client.Fate, host, format string, args ...any) client.Forecast {
@@ -110,6 +110,9 @@ func (r *Rescuer) forecastOf(s *registry.Snapshot, v client.VM, off []string, qu
 		}
 		if !specs.MayFork(v.Spec) && len(v.Spec.Disks) > 0 {
 			return forecast(client.FateContinues, host, "continues on %s without a reboot, unless its disks turn out to have newer writes from %s; it then boots again", host, lost)
+		}
+		if slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return volume.Of(d.Address()) != nil && !volume.Of(d.Address()).Forks() }) {
+			return forecast(client.FateContinues, host, "continues on %s without a reboot, unless its shared disks turn out to have newer writes from %s; it then stays off", host, lost)
 		}
 		return forecast(client.FateContinues, host, "continues on %s without a reboot; if %s served clients after the two had lost each other, those writes are lost", host, lost)
 	case len(left) == 0:

@@ -2,8 +2,8 @@
 
 // Package rescue implements tandem cluster dead, the one command for an emergency, and the advice that leads an operator to it.
 //
-// The package makes no decision about safety: package member and the planner do. It forecasts what they will do (forecast.go),
-// and calls them in order. Each step can be repeated, so running the command again finishes a run that a crash has interrupted.
+// Package member and the planner make the decisions about safety. This package forecasts what they will do (forecast.go), ends the
+// backups that must not continue (outlived.go), and calls them in order. Each step can be repeated, so running the command again finishes a run that a crash has interrupted.
 package rescue
 
 import (
@@ -58,6 +58,11 @@ func (r *Rescuer) Dead(ctx context.Context, q client.DeadRequest) (answer client
 		return answer, err
 	}
 	ctx = context.WithoutCancel(ctx) // a lost terminal must not leave the steps half done
+	if len(answer.Unconfirmed) == 0 && (answer.Risk == "" || q.AcceptRisk) {
+		if err := r.endOutdatedBackups(ctx, answer.VMs); err != nil {
+			return answer, err
+		}
+	}
 	if answer.Continued, err = r.Member.ContinueAlone(ctx, client.ContinueRequest{Off: q.Off, AcceptRisk: q.AcceptRisk}); err != nil || len(answer.Unconfirmed) > 0 {
 		return answer, err
 	}

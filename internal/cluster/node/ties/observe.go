@@ -149,7 +149,7 @@ func (ct *Controller) targetDevice() tiebreak.Device {
 		return tiebreak.Device{}
 	}
 	d, exists := s.FenceDevices[ct.saved.Other.Name]
-	ready := ct.Devices.IsReady(d)
+	ready := ct.Devices.IsReady(d) && !ct.Health.MissesPulses.Load()
 	if ready || !exists && ct.saved.Order == 0 { // deleting a device does not cancel an order, and the backups still need the device's confirmation
 		ct.saved.Device = d
 	}
