@@ -101,11 +101,6 @@ func (w *world) command(verb, rest string) error {
 	switch verb {
 	case "dead":
 		return w.enter(host, "tandem cluster dead "+arg)
-	case "confirm": // that machines are off, without accepting a stale copy
-		return w.Machine(host).Ask(func(ctx context.Context, api *client.Client) error {
-			_, err := api.Dead(ctx, client.DeadRequest{Off: strings.Fields(arg), AcceptRisk: true})
-			return err
-		})
 	case "create":
 		q := w.NewVM(arg, "", matrix.Setup{Card: nic.KindNone, Disk: volume.KindReplicated})
 		return w.Machine(host).Ask(func(ctx context.Context, api *client.Client) error { return api.Create(ctx, q) })
@@ -122,7 +117,7 @@ func (w *world) command(verb, rest string) error {
 		case "mark-dead":
 			err = api.ChangeNode(ctx, arg, client.NodeChange{Dead: new(true)})
 		case "confirm": // without a terminal
-			_, err = api.Dead(ctx, client.DeadRequest{Off: []string{arg}, AcceptRisk: true})
+			_, err = api.Dead(ctx, client.DeadRequest{Off: strings.Fields(arg), AcceptRisk: true})
 		case "reboot":
 			_, err = api.PrepareReboot(ctx, client.ShutdownRequest{})
 		case "move":

@@ -66,12 +66,13 @@ func (r *Rescuer) NewBackupWatch() func(context.Context) error {
 	}
 }
 
-// endOutdatedBackups ends the backups that wait here although their VM is not forecast to continue.
+// endOutdatedBackups ends the backups that wait here although their VM is not forecast to continue. The tie-breaker ends those
+// that it has left behind.
 func (r *Rescuer) endOutdatedBackups(ctx context.Context, forecasts []client.Forecast) error {
 	for _, o := range forecasts {
 		v, _ := r.Records.Last().VM(o.VM)
 		p, here := r.Table.ReplicaOf(o.VM)
-		if !here || !waits(p) || !specs.MayFork(v.Spec) || o.Fate == client.FateContinues || o.Fate == client.FateRuns {
+		if !here || !waits(p) || r.IsLeftBehind(o.VM) || !specs.MayFork(v.Spec) || o.Fate == client.FateContinues || o.Fate == client.FateRuns {
 			continue
 		}
 		if err := r.Table.Kill(p); err != nil {
