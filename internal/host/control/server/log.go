@@ -42,7 +42,7 @@ func OpenLog(path string) (*Log, error) {
 func (l *Log) Report(e replica.Event) {
 	b, _ := json.Marshal(control.Record{Time: time.Now(), Kind: string(e.Kind), Text: e.Text, From: name(e.From), To: name(e.To), Cause: e.Cause,
 		Epoch: uint64(e.Epoch), Entry: uint64(e.Seq), Step: uint64(e.Step), PauseMillis: int64((e.Pause + ft.Millisecond - 1) / ft.Millisecond)})
-	l.w.Write(append(b, '\n'))
+	_, _ = l.w.Write(append(b, '\n')) // it only queues the line
 }
 
 func name(s ft.State) string {
