@@ -27,6 +27,9 @@ func Confirmed(ctx context.Context) context.Context {
 	return context.WithValue(ctx, confirmedKey{}, true)
 }
 
+// IsConfirmed reports whether a context comes from Confirmed.
+func IsConfirmed(ctx context.Context) bool { return ctx.Value(confirmedKey{}) != nil }
+
 // DryRun says what a request would destroy, and changes nothing. The request must be one call of a Client, with the context that
 // it is given. The error is ErrOlder if the daemon can't say.
 func DryRun(ctx context.Context, request func(context.Context) error) (c Consequences, err error) {
@@ -39,7 +42,7 @@ func gatedPath(ctx context.Context, path string) string {
 	switch {
 	case ctx.Value(dryRunKey{}) != nil:
 		return DryRunPath + path
-	case ctx.Value(confirmedKey{}) == nil:
+	case !IsConfirmed(ctx):
 		return path
 	}
 	path, rest, _ := strings.Cut(path, "?")

@@ -116,10 +116,12 @@ func listArchivesCommand() *cobra.Command {
 }
 
 func removeArchiveCommand() *cobra.Command {
+	loss := gate{otherwise: "try again when the archive can be read"}
 	c := asking("remove NAME", "Make the cluster forget an archive; its content stays", 1, 1, "the name of an archive",
-		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-			return a.client().RemoveArchive(ctx, list[0])
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			return loss.ifAsked(ctx, c, func(ctx context.Context) error { return a.client().RemoveArchive(ctx, list[0]) })
 		})
+	loss.add(c, "forget a key that was never confirmed, even if the archive can't be read")
 	c.Example = "  tandem archive remove offsite"
 	return c
 }

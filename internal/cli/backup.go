@@ -70,12 +70,14 @@ type restored struct {
 type recovery struct {
 	from, keyFile string
 	start, force  bool
+	leave         bool
 }
 
 func (r *recovery) addFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&r.force, "force", false, "take the VMs and their disks even from an old cluster that is still running")
 	flags.StringVar(&r.from, "from", "", "file written by tandem cluster backup")
 	flags.BoolVar(&r.start, "start", false, "start the VMs that were set to run")
+	flags.BoolVar(&r.leave, "no-wait", false, "with --start: do not wait until the VMs run")
 }
 
 func clusterRecover() *cobra.Command {
@@ -133,6 +135,7 @@ func restore(ctx context.Context, w, warnings io.Writer, a *asks, how recovery) 
 		}
 		list = append(list, r)
 	}
+	var started []client.VMInfo
 	for _, v := range b.VMs {
 		if at := slices.IndexFunc(there, func(o client.VMInfo) bool { return o.Name == v.Name }); at >= 0 {
 			list = append(list, restored{Kind: "vm", Name: v.Name, Kept: true})
@@ -146,6 +149,9 @@ func restore(ctx context.Context, w, warnings io.Writer, a *asks, how recovery) 
 		note("vm", v.Name, daemon.Restore(ctx, q))
 		if now, err := daemon.VM(ctx, v.Name); err == nil {
 			restoreBeside(ctx, daemon, b, now, note)
+			if now.Power && !how.leave {
+				started = append(started, client.VMInfo{VM: now.VM, Epoch: q.Epoch})
+			}
 		}
 	}
 	tokens, _ := daemon.Tokens(ctx) // Without the list, each token is restored.
@@ -160,7 +166,10 @@ func restore(ctx context.Context, w, warnings io.Writer, a *asks, how recovery) 
 			note("token", t.Name, err)
 		}
 	}
-	return printRestored(w, a, append(list, restoreSecrets(ctx, daemon, b, secrets)...))
+	if err := printRestored(w, a, append(list, restoreSecrets(ctx, daemon, b, secrets)...)); err != nil {
+		return err
+	}
+	return awaitAllRunning(ctx, warnings, daemon, started)
 }
 
 // succeed tells the cluster which one it replaces, and warns about the machines of that one.

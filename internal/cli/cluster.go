@@ -171,7 +171,7 @@ func clusterJoin() *cobra.Command {
 }
 
 func clusterEvacuate() *cobra.Command {
-	var force, dry bool
+	var force, dry, leave bool
 	var wait time.Duration
 	c := asking("evacuate NODE", "Move all primaries and backups off a host, without losing protection", 1, 1, "the name of a node",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
@@ -188,19 +188,20 @@ func clusterEvacuate() *cobra.Command {
 				return err
 			}
 			var late error
-			if wait > 0 {
+			if !leave && (wait > 0 || !c.Flags().Changed("wait")) {
 				if late = awaitEvacuation(ctx, c.ErrOrStderr(), a.client(), list[0], wait); ctx.Err() != nil {
-					return late
+					return fmt.Errorf("interrupted, but the evacuation continues: 'tandem cluster restore %s' cancels it", list[0])
 				}
 			}
 			return errors.Join(tellEvacuation(ctx, c.OutOrStdout(), a, list[0], force), late)
 		})
 	c.Long = "Running VMs move with their disks. The replicated disks of stopped VMs and templates, detached disks\n" +
-		"and snapshots are copied to other hosts in the background. The command lists what is still only on\n" +
-		"the host, and says what cannot be moved."
+		"and snapshots are copied to other hosts. The command returns when all that is done, and says what\n" +
+		"cannot be moved. It fails if the evacuation makes no progress, which does not cancel it."
 	c.Flags().BoolVar(&force, "force", false, "proceed even if VMs lose their protection")
 	c.Flags().BoolVar(&dry, "dry-run", false, "only list the copies that would move")
-	c.Flags().DurationVar(&wait, "wait", 0, "wait up to this long until no VM has a copy or a routed address on the host")
+	c.Flags().DurationVar(&wait, "wait", 0, "wait up to this long, with or without progress")
+	c.Flags().BoolVar(&leave, "no-wait", false, noWaitHelp)
 	return c
 }
 
@@ -224,27 +225,6 @@ func clusterRestore() *cobra.Command {
 	hidden.VisitAll(func(f *pflag.Flag) { f.Hidden = true })
 	c.Flags().AddFlagSet(hidden)
 	return c
-}
-
-// awaitEvacuation waits only for the VMs, and not for the rest of the task.
-func awaitEvacuation(ctx context.Context, stderr io.Writer, daemon *client.Client, host string, most time.Duration) error {
-	waiting, cancel := context.WithTimeout(ctx, most)
-	defer cancel()
-	w := waiter{daemon: daemon, stderr: stderr, older: func(ctx context.Context) (client.Task, error) {
-		running, _, err := copiesOn(ctx, daemon, host)
-		t := client.Task{Doing: fmt.Sprintf("moving the VMs: %d left on %s", len(running), host)}
-		if len(running) == 0 {
-			t.State = client.TaskDone
-		}
-		return t, err
-	}}
-	switch _, err := w.wait(waiting); {
-	case ctx.Err() != nil:
-		return fmt.Errorf("interrupted, but the evacuation continues: 'tandem cluster restore %s' cancels it", host)
-	case waiting.Err() == nil:
-		return err
-	}
-	return fmt.Errorf("%s still runs copies of VMs, or gets their packets, after %v: the list says why, and the evacuation continues", host, most)
 }
 
 // copied is a copy on a host.

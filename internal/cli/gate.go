@@ -49,6 +49,19 @@ func (g *gate) do(ctx context.Context, c *cobra.Command, request func(context.Co
 	return request(ctx)
 }
 
+// ifAsked is do for a request that seldom destroys anything. It makes no dry run, and so does not ask because a daemon is too old for one.
+func (g *gate) ifAsked(ctx context.Context, c *cobra.Command, request func(context.Context) error) error {
+	err := request(ctx)
+	why, asks := client.Unconfirmed(err)
+	if !asks {
+		return err
+	}
+	if err := g.accept(ctx, c, why); err != nil {
+		return err
+	}
+	return request(client.Confirmed(ctx))
+}
+
 // accept fails unless the user accepts the losses.
 func (g *gate) accept(ctx context.Context, c *cobra.Command, lost ...string) error {
 	if g.yes {

@@ -5,9 +5,11 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -413,10 +415,11 @@ func listImages(w io.Writer, list []image.Entry) {
 
 func imageDeleteCommand() *cobra.Command {
 	force := false
+	var loss gate
 	c := &cobra.Command{
 		Use: "delete IMAGE...", Aliases: []string{"rm"},
 		Short: "Delete images",
-		Long: "Deletes images, including everything that guests wrote to their disks. An image is not deleted while\n" +
+		Long: "Deletes images. If a guest has written to a disk, the command asks first. An image is not deleted while\n" +
 			"a VM or a store on this host uses its disk. If a VM of the cluster boots from the image, --force is\n" +
 			"required. Downloads for the image stay in the cache until you run tandem image prune.",
 		Example: "  tandem image delete web\n  tandem image delete ./web old",
@@ -432,7 +435,19 @@ func imageDeleteCommand() *cobra.Command {
 						return err
 					}
 				}
-				freed, err := s.Delete(name, holdDisk)
+				freed, err := s.Delete(name, func(disk string) (func() error, error) {
+					release, err := holdDisk(disk)
+					if err != nil {
+						return nil, err
+					}
+					if last, is := debian.Modified(filepath.Dir(disk)); is {
+						lost := fmt.Sprintf("all that was written to the disk of the image %s would be lost, most recently on %s", name, last.Local().Format("2006-01-02 15:04"))
+						if err := loss.accept(c.Context(), c, lost); err != nil {
+							return nil, errors.Join(err, release())
+						}
+					}
+					return release, nil
+				})
 				if err != nil {
 					return err
 				}
@@ -442,6 +457,7 @@ func imageDeleteCommand() *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "delete the image even if a VM of the cluster boots from it")
+	loss.add(c, "accept the loss of what guests have written to the image's disks")
 	return c
 }
 

@@ -44,21 +44,32 @@ func clusterShutdown() *cobra.Command {
 }
 
 func clusterStart() *cobra.Command {
+	var leave bool
 	c := asking("start", "Start the VMs that tandem cluster shutdown has shut down, in their order", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
-			vms, err := a.client().StartCluster(ctx)
+			daemon := a.client()
+			before, err := daemon.VMs(ctx)
 			if err != nil {
 				return err
 			}
-			return a.print(c.OutOrStdout(), vms, func(w io.Writer) {
+			vms, err := daemon.StartCluster(ctx)
+			if err != nil {
+				return err
+			}
+			err = a.print(c.OutOrStdout(), vms, func(w io.Writer) {
 				if len(vms) == 0 {
 					fmt.Fprintln(w, "No VM is waiting for the power to return.")
 					return
 				}
 				fmt.Fprintf(w, "Starting %s.\n", strings.Join(vms, ", "))
 			})
+			if err != nil || leave {
+				return err
+			}
+			return awaitAllRunning(ctx, c.ErrOrStderr(), daemon, slices.DeleteFunc(before, func(v client.VMInfo) bool { return !slices.Contains(vms, v.Name) }))
 		})
 	c.Example = "  tandem cluster start"
+	c.Flags().BoolVar(&leave, "no-wait", false, noWaitHelp)
 	return c
 }
 

@@ -5,7 +5,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -16,17 +15,11 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/node/power"
 )
 
-// The daemon only stores the order to start or stop a VM. The commands wait here until it has been carried out.
-
-const noWaitHelp = "return as soon as the order is stored"
-
-const (
-	startTime = 10 * time.Minute // for a VM that makes progress
-	stuckTime = 45 * time.Second // for an order that no host is working on
-	startNote = 2 * time.Second  // after which the command says why it waits
-)
+// startTime is the limit for a VM that makes progress.
+const startTime = 10 * time.Minute
 
 func stopCommand() *cobra.Command {
 	var leave bool
@@ -64,40 +57,32 @@ func awaitOff(ctx context.Context, daemon *client.Client, vm string) error {
 
 // awaitRunning waits until a VM that was started runs, or has run and powered itself off. epoch is the VM's epoch before the start.
 func awaitRunning(ctx context.Context, w io.Writer, daemon *client.Client, vm string, epoch uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, startTime)
-	defer cancel()
-	failed := func(why string) error {
-		return fmt.Errorf("%s has not started: %s The order is stored, so it starts as soon as it can; --no-wait does not wait for that", vm, why)
-	}
-	for progress, told, why := time.Now(), false, "the daemon has not answered."; ; <-after() {
-		v, err := daemon.VM(ctx, vm)
-		reported := err == nil && hasStarted(v, epoch)
-		switch {
-		case reported && isUp(ctx, daemon, v.Primary.Node):
-			return nil
-		case client.Missing(err):
+	return awaitAllRunning(ctx, w, daemon, []client.VMInfo{{VM: client.VM{Name: vm}, Epoch: epoch}})
+}
+
+// awaitAllRunning is awaitRunning for VMs that start in their order. They are given as they were before the start.
+func awaitAllRunning(ctx context.Context, w io.Writer, daemon *client.Client, vms []client.VMInfo) error {
+	slices.SortStableFunc(vms, func(a, b client.VMInfo) int { return cmp.Compare(a.Spec.StartOrder, b.Spec.StartOrder) })
+	for _, v := range vms {
+		o := order{goal: v.Name + " to start", patience: stuckTime, look: func(ctx context.Context) (orderState, error) { return lookAtStart(ctx, daemon, v) }}
+		if v.Spec.StartOrder > vms[0].Spec.StartOrder {
+			o.patience += power.GroupTime
+		}
+		starting, cancel := context.WithTimeout(ctx, startTime)
+		err := o.await(starting, w)
+		if cancel(); err != nil {
 			return err
-		case errors.Is(ctx.Err(), context.Canceled):
-			return fmt.Errorf("interrupted: %s is still starting", vm)
-		case ctx.Err() != nil:
-			return failed(why)
-		case err != nil: // The daemon restarts, or etcd elects a leader.
-			progress, why = time.Now(), err.Error()+"."
-		case reported:
-			why = "its host " + v.Primary.Node + " does not answer."
-		case v.Conditions.Has(condition.CopyStarting) && v.Failures == 0:
-			progress, why = time.Now(), whyNotRunning(v)
-		default:
-			why = whyNotRunning(v)
-		}
-		switch stuck := time.Since(progress); {
-		case stuck > stuckTime:
-			return failed(why)
-		case stuck > startNote && !told:
-			told = true
-			fmt.Fprintf(w, "waiting for %s to start: %s\n", vm, why)
 		}
 	}
+	return nil
+}
+
+func lookAtStart(ctx context.Context, daemon *client.Client, before client.VMInfo) (orderState, error) {
+	v, err := daemon.VM(ctx, before.Name)
+	if err == nil && hasStarted(v, before.Epoch) {
+		return orderState{done: isUp(ctx, daemon, v.Primary.Node), why: "its host " + v.Primary.Node + " does not answer."}, nil
+	}
+	return orderState{underWay: v.Conditions.Has(condition.CopyStarting) && v.Failures == 0, why: whyNotRunning(v)}, err
 }
 
 func hasStarted(v client.VMInfo, epoch uint64) bool {

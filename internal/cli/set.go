@@ -17,7 +17,7 @@ import (
 
 func setCommand() *cobra.Command {
 	var s client.Spec
-	var yes bool
+	loss := gate{otherwise: "choose another value"}
 	c := asking("set NAME", "Change a VM's CPUs, memory or other settings", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if err := absoluteDisc(&s); err != nil {
@@ -47,8 +47,8 @@ func setCommand() *cobra.Command {
 			if c.Flags().Changed("network") {
 				tellAgents = watchAgents(ctx, c.ErrOrStderr(), daemon, list[0])
 			}
-			err := confirmed(yes, func(force bool) error {
-				q.Force = force
+			err := loss.ifAsked(ctx, c, func(ctx context.Context) error {
+				q.Force = client.IsConfirmed(ctx)
 				return daemon.ChangeVM(ctx, list[0], q)
 			})
 			if err != nil {
@@ -91,7 +91,7 @@ func setCommand() *cobra.Command {
 		"and --append all that was given for its kernel command line.\n\n" +
 		"A size is refused if the kernel does not fit into it or no host has that much. --yes is required for\n" +
 		"much less memory than the guest uses now, and for a size that leaves no host for the backup."
-	c.Flags().BoolVar(&yes, "yes", false, "proceed even if the guest may run out of memory or lose its backup")
+	loss.add(c, "proceed even if the guest may run out of memory or lose its backup, or if its archive deletes history")
 	vmspec.AddFlags(c.Flags(), &s, vmspec.Set)
 	c.Flags().Lookup("cpus").DefValue = "1" // as released
 	return c
@@ -115,15 +115,15 @@ func printSettings(w io.Writer, s client.Spec) {
 }
 
 func memoryCommand() *cobra.Command {
-	var yes bool
+	risk := gate{otherwise: "choose another size"}
 	c := asking("memory NAME SIZE", "Ask a running guest to use only part of its memory (ballooning)", 2, 2, "the name of a VM and a size",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			n, err := sizeOf("SIZE", list[1])
 			if err != nil {
 				return err
 			}
-			return confirmed(yes, func(force bool) error {
-				return a.client().SetMemory(ctx, list[0], client.MemoryRequest{Bytes: int64(n), Force: force})
+			return risk.ifAsked(ctx, c, func(ctx context.Context) error {
+				return a.client().SetMemory(ctx, list[0], client.MemoryRequest{Bytes: int64(n), Force: client.IsConfirmed(ctx)})
 			})
 		})
 	c.Long = "The guest's balloon driver returns as much memory as the guest can spare, down to SIZE. It takes\n" +
@@ -132,20 +132,6 @@ func memoryCommand() *cobra.Command {
 		"size.\n\n" +
 		"The change takes effect immediately. --yes is required for less than half of what the guest uses, or\n" +
 		"less than 128M."
-	c.Flags().BoolVar(&yes, "yes", false, "proceed even if the guest may run out of memory")
+	risk.add(c, "proceed even if the guest may run out of memory")
 	return c
-}
-
-// confirmed makes a request that the daemon may want to be confirmed, and confirms it if yes is
-// set. An older daemon never asks, and so never sees the field that it does not know.
-func confirmed(yes bool, request func(force bool) error) error {
-	err := request(false)
-	switch why, asks := client.Unconfirmed(err); {
-	case !asks:
-		return err
-	case yes:
-		return request(true)
-	default:
-		return usageError{fmt.Errorf("%s: choose another size, or confirm with --yes", why)}
-	}
 }

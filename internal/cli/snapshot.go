@@ -95,6 +95,7 @@ func scheduleCommand() *cobra.Command {
 	var keep int
 	var at string
 	var off bool
+	var loss gate
 	c := asking("schedule NAME", "Take snapshots of a VM at regular intervals, and delete old ones", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			daemon, set := a.client(), c.Flags().Changed
@@ -110,7 +111,7 @@ func scheduleCommand() *cobra.Command {
 				}
 				q, err := changedSchedule(v.Schedule, set, client.ScheduleRequest{Every: int64(every / time.Second), Keep: keep}, at)
 				if err == nil {
-					err = daemon.Schedule(ctx, list[0], q)
+					err = loss.ifAsked(ctx, c, func(ctx context.Context) error { return daemon.Schedule(ctx, list[0], q) })
 				}
 				if err != nil {
 					return err
@@ -131,6 +132,7 @@ func scheduleCommand() *cobra.Command {
 	c.Flags().IntVar(&keep, "keep", 7, "number of scheduled snapshots to keep")
 	c.Flags().StringVar(&at, "at", "", "time of the first snapshot, as HH:MM by this host's clock; default: now")
 	c.Flags().BoolVar(&off, "off", false, "turn the schedule off")
+	loss.add(c, "accept that a schedule that keeps less deletes snapshots")
 	return c
 }
 

@@ -24,18 +24,10 @@ import (
 
 // vmCommands are those about the VMs of a cluster.
 func vmCommands() []*cobra.Command {
-	yes, no := true, false
-	change := func(use, short string, q client.VMChange) *cobra.Command {
-		return asking(use+" NAME", short, 1, 1, "the name of a VM", func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-			return a.client().ChangeVM(ctx, list[0], q)
-		})
-	}
 	ft := &cobra.Command{Use: "ft", Short: "Manage a VM's fault tolerance (FT)"}
 	group(ft)
 	ft.AddCommand(
-		change("enable", "Protect a VM with a backup that can take over at any moment", client.VMChange{FT: &yes}),
-		change("disable", "Stop a VM's backup and run the VM unprotected", client.VMChange{FT: &no}),
-		ftStatus(), acceptCommand(), testFailover(),
+		ftEnable(), ftDisable(), ftStatus(), acceptCommand(), testFailover(),
 		moveCommand("migrate-backup", "Move a VM's backup to another host", "The old backup stops only when the new one can take over, so the VM stays protected. If a daemon or\n"+
 			"a copy of an older release makes that impossible, the command prints a warning before it starts.", "backup"))
 	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}

@@ -686,6 +686,7 @@ paths:
       tags: [vms]
       summary: Start or stop a VM, enable or disable FT, change its size
       x-role: operate
+      parameters: [{$ref: "#/components/parameters/force"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VMChange"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -1155,6 +1156,7 @@ paths:
       summary: Make the cluster forget an archive
       description: Its content stays. 409 while a VM writes to it, or if it has history and its key is not confirmed.
       x-role: admin
+      parameters: [{$ref: "#/components/parameters/force"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
@@ -1391,6 +1393,7 @@ paths:
       summary: Take snapshots of a VM at regular intervals, and delete old ones
       description: The VM's `schedule` field shows the schedule.
       x-role: admin
+      parameters: [{$ref: "#/components/parameters/force"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ScheduleRequest"}}}}
       responses:
         "200": {description: The schedule, content: {application/json: {schema: {$ref: "#/components/schemas/Schedule"}}}}

@@ -56,6 +56,25 @@ func TestLossesNeedConfirmation(t *testing.T) {
 	}
 }
 
+// The dry run of a change changes nothing.
+func TestDryRunOfChanges(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.replicatedVM("db", "root")
+	d.filled("db")
+	for _, request := range []func(context.Context) error{
+		func(ctx context.Context) error { return d.ChangeVM(ctx, "db", client.VMChange{FT: new(true)}) },
+		func(ctx context.Context) error {
+			return d.Schedule(ctx, "db", client.ScheduleRequest{Every: 3600, Keep: 1})
+		},
+	} {
+		_, err := client.DryRun(ctx, request)
+		if v := d.filled("db"); err != nil || v.FT || v.Schedule != nil {
+			t.Errorf("after a dry run (%v), FT is %v and the schedule %v", err, v.FT, v.Schedule)
+		}
+	}
+}
+
 // The target of a move counts as empty only if all of it can be read, and is zero.
 func TestTargetWithData(t *testing.T) {
 	t.Parallel()

@@ -51,6 +51,9 @@ func (n *Node) restore(ctx context.Context, q client.RestoreRequest) (any, error
 // changeVM changes a VM. Without a quorum, it lets one of two servers stop and start its own VMs.
 func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (client.VM, error) {
 	if q.Power != nil && (n.records.Client() == nil || records.Silent(n.records.Trouble())) {
+		if err := api.Gate(ctx); err != nil { // a dry run ends here
+			return client.VM{}, err
+		}
 		if err := n.member.TakeOverRecords(ctx, name); err != nil {
 			return client.VM{}, err
 		}

@@ -32,7 +32,7 @@ func (e *WrittenError) Error() string {
 func (o *Options) hold() (release func() error, err error) {
 	release = func() error { return nil }
 	disk := filepath.Join(o.Dir, image.DiskName)
-	st, err := os.Stat(disk)
+	_, err = os.Stat(disk)
 	if o.Hold == nil || errors.Is(err, os.ErrNotExist) {
 		return release, nil
 	}
@@ -42,17 +42,22 @@ func (o *Options) hold() (release func() error, err error) {
 	if release, err = o.Hold(disk); err != nil {
 		return nil, fmt.Errorf("image %s can't be replaced: %w", o.Dir, err)
 	}
-	if !o.Replace && written(o.Dir, disk, st) {
+	if last, is := Modified(o.Dir); is && !o.Replace {
 		_ = release()
-		return nil, &WrittenError{o.Dir, st.ModTime()}
-	}
-	for _, name := range image.DiskFiles()[1:] {
-		if st, err := os.Stat(filepath.Join(o.Dir, name)); err == nil && !o.Replace && !st.ModTime().Equal(untouched) {
-			_ = release()
-			return nil, &WrittenError{o.Dir, st.ModTime()}
-		}
+		return nil, &WrittenError{o.Dir, last}
 	}
 	return release, nil
+}
+
+// Modified reports whether a disk of the image in a folder may hold more than the image was made with, and when it was written.
+func Modified(dir string) (last time.Time, is bool) {
+	for i, name := range image.DiskFiles() {
+		disk := filepath.Join(dir, name)
+		if st, err := os.Stat(disk); err == nil && !st.ModTime().Equal(untouched) && (i > 0 || written(dir, disk, st)) {
+			return st.ModTime(), true
+		}
+	}
+	return time.Time{}, false
 }
 
 // Spare refuses a folder whose image must stay, before any work is done for a new one.

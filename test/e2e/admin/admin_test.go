@@ -241,7 +241,7 @@ func (o *systemdLab) await(what string, limit time.Duration, ok func() bool) {
 // well waits until both servers say protected and the client is served.
 func (o *systemdLab) well() (v client.VMInfo) {
 	o.T.Helper()
-	_, _ = o.on("a", "timeout 10 tandem ft enable db") // as an operator ends the wait for the next backup
+	_, _ = o.on("a", "timeout 10 tandem ft enable db --no-wait") // as an operator ends the wait for the next backup
 	o.await("the VM is protected and serves", 8*time.Minute, func() bool {
 		list := o.statuses()
 		if len(list) < 2 || !list[0].Protected || !list[1].Protected || !o.isServed() {

@@ -113,7 +113,7 @@ func TestCluster(t *testing.T) {
 	l.Until(victim+" is back", time.Minute, func() bool {
 		return strings.Contains(consoleLine(l, third, "nodes", victim), "up") && l.VM(third, "web").Protected
 	})
-	l.Ask(third, "cluster", "evacuate", third)
+	l.Ask(third, "cluster", "evacuate", third, "--no-wait")
 	l.Until("the backup has moved", time.Minute, func() bool {
 		write(200 * time.Millisecond)
 		v := l.VM(third, "web")
@@ -124,7 +124,7 @@ func TestCluster(t *testing.T) {
 	}
 	// Then the primary's: the roles change under the client, and a new backup follows.
 	l.Ask(third, "cluster", "restore", third)
-	l.Ask(third, "cluster", "evacuate", before.Backup.Node)
+	l.Ask(third, "cluster", "evacuate", before.Backup.Node, "--no-wait")
 	l.Until("the primary has moved", time.Minute, func() bool {
 		write(200 * time.Millisecond)
 		v := l.VM(third, "web")

@@ -204,7 +204,7 @@ func (s *sequence) tandemOn(machine string, limit time.Duration, command string)
 		s.victim = ""
 	}
 	o := done
-	if cmd.Wait() != nil && !strings.Contains(diag.String(), " has not started: ") { // The model follows the orders, not the copies.
+	if cmd.Wait() != nil && !strings.Contains(diag.String(), "stopped waiting for ") { // The model follows the orders, not the copies.
 		if o = refused; cut || ctx.Err() != nil || relay.troubled.Load() {
 			o = unknown
 		}

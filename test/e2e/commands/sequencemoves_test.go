@@ -433,7 +433,7 @@ func (s *sequence) awaitServers() {
 }
 
 func (s *sequence) evacuate() bool {
-	s.tandem("cluster evacuate %s %s", s.host, s.maybe(2, "--force"))
+	s.tandem("cluster evacuate %s --no-wait %s", s.host, s.maybe(2, "--force"))
 	return true
 }
 

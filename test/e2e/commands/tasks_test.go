@@ -154,7 +154,7 @@ func (b *taskLab) interfere(c taskCase, fault func(breakpoint)) (done bool) {
 		}
 	}
 	b.T.Logf("%s in the phase %s. %s", t.State, t.Phase, t.Error)
-	if waits := t.By != "" && c.kind != client.TaskEvacuate; waits && done != (code == 0) || !done && t.CancelledBy == "" && !b.powerCut {
+	if waits := t.By != ""; waits && done != (code == 0) || !done && t.CancelledBy == "" && !b.powerCut {
 		b.Fatalf("tandem %s: exit %d, and its task is %s (%s): %s", strings.Join(command, " "), code, t.State, t.Error, said)
 	}
 	c.check(b, done)

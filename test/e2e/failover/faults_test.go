@@ -68,7 +68,7 @@ func newFaultLab(t *testing.T, with faultLabParts) *faultLab {
 // well waits until the VM is protected, and has been for long enough that no host counts as recovering.
 func (c *faultLab) well() (v client.VMInfo) {
 	c.T.Helper()
-	c.AskUntilAccepted("a", "ft", "enable", "db") // as an operator ends the wait for the next backup
+	c.AskUntilAccepted("a", "ft", "enable", "db", "--no-wait") // as an operator ends the wait for the next backup
 	for epoch := uint64(0); ; epoch = v.Epoch {
 		if v = c.Protected("db"); v.Epoch == epoch {
 			return v

@@ -288,10 +288,10 @@ func TestAddressCommands(t *testing.T) {
 	says(p.Lab, "address test db", "passed")
 
 	release := p.hold("b")
-	p.Ask("a", "cluster", "evacuate", "a", "--force")
+	p.Ask("a", "cluster", "evacuate", "a", "--force", "--no-wait")
 	p.awaitCalls("b", 1)
 	p.Until("only the address is left on a", time.Minute, func() bool {
-		return strings.Contains(p.Ask("a", "cluster", "evacuate", "a", "--force"), "may still arrive through a")
+		return strings.Contains(p.Ask("a", "cluster", "evacuate", "a", "--force", "--no-wait"), "may still arrive through a")
 	})
 	p.Refused("a", "cluster prepare-reboot --move-timeout 1s", "leave it on")
 	release()

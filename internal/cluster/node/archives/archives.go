@@ -12,6 +12,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
@@ -298,9 +299,18 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 	if !r.Confirmed && seal.IsSealed(r.Key) && ct.records.Settings().Witness { // A witness can't check whether the archive has a history.
 		return struct{}{}, errSealed
 	}
-	if held, err := ct.VMs(ctx, name, nil); !r.Confirmed && err == nil && len(held) > 0 {
-		return struct{}{}, api.Failf(http.StatusConflict, "the cluster may have the only copy of the key of %s, and its history would be lost: "+
-			"repeat 'tandem archive add' to see the key, and run 'tandem archive confirm %s' first", name, name)
+	var lost []string
+	if !r.Confirmed {
+		switch held, err := ct.VMs(ctx, name, nil); {
+		case err != nil:
+			lost = append(lost, fmt.Sprintf("the cluster may have the only copy of the key of %s, and can't tell whether the archive has a history (%v)", name, err))
+		case len(held) > 0:
+			return struct{}{}, api.Failf(http.StatusConflict, "the cluster may have the only copy of the key of %s, and its history would be lost: "+
+				"repeat 'tandem archive add' to see the key, and run 'tandem archive confirm %s' first", name, name)
+		}
+	}
+	if err := api.Gate(ctx, lost...); err != nil {
+		return struct{}{}, err
 	}
 	return struct{}{}, c.SaveArchive(ctx, s, name, nil)
 }

@@ -17,12 +17,12 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// groupTime is how long the VMs of one start order are waited for before the next ones start.
-const groupTime = 2 * time.Minute
+// GroupTime is how long the VMs of one start order are waited for before the next ones start.
+const GroupTime = 2 * time.Minute
 
 // Start starts the VMs of the last shutdown, for a power cut that ended before any server went down.
 func (m *Manager) Start(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, groupTime)
+	ctx, cancel := context.WithTimeout(ctx, GroupTime)
 	defer cancel()
 	if _, _, err := m.records.Load(ctx); err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func nextGroup(s *registry.Snapshot, isUp func(vm string) bool, now time.Time) (
 	}
 	booting := slices.ContainsFunc(r.Awaited, func(vm string) bool { return !isUp(vm) })
 	powerIsBack := r.Starting || hasBooted(s)
-	awaitsGroup := booting && now.Sub(r.Since).Abs() < groupTime
+	awaitsGroup := booting && now.Sub(r.Since).Abs() < GroupTime
 	if !powerIsBack || awaitsGroup {
 		return nil, nil, false
 	}

@@ -49,7 +49,7 @@ func TestStartInOrder(t *testing.T) {
 	s.Shutdown.By = "a daemon that has ended"
 	expect("after a boot", "db")
 	expect("while db boots")
-	now = now.Add(groupTime)
+	now = now.Add(GroupTime)
 	expect("after db had its time", "shop", "web")
 	if expect("in the end"); s.Shutdown != nil {
 		t.Errorf("the record is left: %+v", s.Shutdown)

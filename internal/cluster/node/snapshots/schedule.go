@@ -68,17 +68,40 @@ func (sc *Scheduler) Set(ctx context.Context, name string, q client.ScheduleRequ
 	if q.First != nil {
 		next.Next = q.First.UTC()
 	}
+	var lost []string
 	if old := s.Schedule(v); old != nil {
-		next.Taken = old.Taken
+		next.Taken, lost = old.Taken, lossOfChange(v.Name, *old, next, time.Now())
 		if ahead := old.Next.Sub(next.Next); q.First == nil && ahead > 0 { // It keeps its time of day, also with a shorter interval.
 			next.Next = old.Next.Add(-ahead.Truncate(time.Duration(q.Every) * time.Second))
 		}
+	}
+	if err := api.Gate(ctx, lost...); err != nil {
+		return client.Schedule{}, err
 	}
 	if err := c.SaveSchedule(ctx, s, v.Name, &next); err != nil {
 		return client.Schedule{}, err
 	}
 	sc.records.RecordRequest(ctx, c, v.Name, 0, "a snapshot every %v, of which the newest %d are kept", time.Duration(q.Every)*time.Second, q.Keep)
 	return observe.ScheduleOf(next), nil
+}
+
+// lossOfChange names the snapshots that a changed schedule would delete sooner than the old one, because it keeps fewer or reaches
+// less far back.
+func lossOfChange(vm string, old, next registry.Schedule, now time.Time) []string {
+	reach := func(r registry.Schedule) float64 { return float64(r.Every) * float64(r.Keep) }
+	n := 0
+	if next.Keep < old.Keep {
+		n = len(old.Taken) - next.Keep
+	}
+	for i, name := range old.Taken {
+		if reach(next) < reach(old) && now.Sub(snapshot.Time(name)).Seconds() > reach(next) {
+			n = max(n, i+1)
+		}
+	}
+	if n <= 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the new schedule would soon delete %d of the %d scheduled snapshots of %s, up to %s", n, len(old.Taken), vm, old.Taken[n-1])}
 }
 
 // Remove ends a VM's schedule. Its snapshots stay.

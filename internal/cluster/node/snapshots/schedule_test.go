@@ -11,6 +11,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/snapshot"
 )
 
 // A schedule keeps its newest snapshots, and touches none that it has not taken. What a silent host may
@@ -98,5 +99,24 @@ func TestSilentCopies(t *testing.T) {
 	}
 	if !addSilentCopies(list, "db", silent, map[string]registry.Inventory{"b": {"db": {"1"}}}) || len(list[0].Hosts) != 2 || len(list[1].Hosts) != 1 {
 		t.Errorf("%+v", list)
+	}
+}
+
+// A schedule that keeps fewer snapshots, or takes them more often, names those that it would delete early.
+func TestLossOfChange(t *testing.T) {
+	const day = 24 * 60 * 60
+	now, old := time.Now(), registry.Schedule{Every: day, Keep: 7}
+	for days := 5; days > 0; days-- {
+		old.Taken = append(old.Taken, snapshot.Name(uint64(now.Add(time.Hour-time.Duration(days)*24*time.Hour).UnixMilli())))
+	}
+	for _, c := range []struct {
+		every int64
+		keep  int
+		want  string
+	}{{day, 7, ""}, {day, 5, ""}, {2 * day, 7, ""}, {3600, 7 * 24, ""}, {day, 2, "3 of the 5"}, {7 * day, 1, "4 of the 5"}, {3600, 7, "5 of the 5"}} {
+		lost := strings.Join(lossOfChange("db", old, registry.Schedule{Every: c.every, Keep: c.keep}, now), "")
+		if (lost == "") != (c.want == "") || !strings.Contains(lost, c.want) {
+			t.Errorf("every %d s, keep %d: %q, want %q", c.every, c.keep, lost, c.want)
+		}
 	}
 }

@@ -171,6 +171,7 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 	}
 	v.Revision++
 	v.Told = time.Now().Unix()
+	was, asked := v.Spec, []client.Event{}
 	if q.Power != nil {
 		if *q.Power && !observe.IsThere(observe.InstanceOf(s, v).Primary) && s.Filling(v) == nil {
 			if _, err := ed.records.DiskHost(s, v); err != nil {
@@ -190,11 +191,11 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 		if v.Power {
 			v.Asked, cause = v.Revision, records.CausePowerOn
 		}
-		ed.records.RecordRequestFor(ctx, c, v.Name, client.Event{Cause: cause, Text: fmt.Sprintf("power %v", v.Power)})
+		asked = append(asked, client.Event{Cause: cause, Text: fmt.Sprintf("power %v", v.Power)})
 	}
 	if q.FT != nil {
 		v.FT = *q.FT
-		ed.records.RecordRequestFor(ctx, c, v.Name, client.Event{Cause: records.CauseNewBackup, Text: fmt.Sprintf("FT %v", v.FT)})
+		asked = append(asked, client.Event{Cause: records.CauseNewBackup, Text: fmt.Sprintf("FT %v", v.FT)})
 	}
 	if q.Service != nil {
 		v.Spec.Service = *q.Service
@@ -204,6 +205,15 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 		if err := ed.changeSpec(ctx, s, &v, q); err != nil {
 			return client.VM{}, err
 		}
+	}
+	if q.Force {
+		ctx = api.Confirm(ctx)
+	}
+	if err := api.Gate(ctx, lossOfHistory(v, was, time.Now())...); err != nil {
+		return client.VM{}, err
+	}
+	for _, e := range asked {
+		ed.records.RecordRequestFor(ctx, c, v.Name, e)
 	}
 	if err := ed.saveWithAgents(ctx, c, s, v); err != nil {
 		return client.VM{}, err

@@ -3,7 +3,7 @@
 
 import { h, put, bytes, when } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
-import { confirm, run, button, destroys } from "./actions.js";
+import { confirm, run, button, destroys, destroying } from "./actions.js";
 import { clone } from "./create.js";
 
 const hour = 3600;
@@ -66,10 +66,11 @@ export function snapshotsCard(name) {
 
   async function plan(v) {
     const now = v.schedule, path = vmPath(name, "/schedule");
+    const save = destroying("PUT", path, (q) => ({ every_seconds: Math.round(q.every * hour), keep: Number(q.keep) }));
     await confirm({ title: `Snapshot schedule for ${name}`, yes: "Save", text: ["The oldest scheduled snapshots are deleted when there are too many. Snapshots taken by hand are never deleted. Clear the interval to turn the schedule off."],
       fields: [h("label", {}, "Interval in hours", h("input", { type: "number", name: "every", id: "ask-every", min: 0.1, step: "any", value: now ? now.every_seconds / hour : 24 })),
         h("label", {}, "How many to keep", h("input", { type: "number", name: "keep", id: "ask-keep", min: 1, max: 1000, required: true, value: now ? now.keep : 7 }))],
-      act: (q) => (q.every ? ask("PUT", path, { every_seconds: Math.round(q.every * hour), keep: Number(q.keep) }) : ask("DELETE", path)) });
+      act: (q) => (q.every ? save(q) : ask("DELETE", path)) });
   }
 
   function schedule(s) {
