@@ -51,6 +51,7 @@ contents:
   - {src: "docs/reference/*", dst: /usr/share/doc/tandem/docs/reference/, file_info: {mode: 0644}}
   - {src: "docs/internals/*.md", dst: /usr/share/doc/tandem/docs/internals/, file_info: {mode: 0644}}
 scripts:
+  preinstall: packaging/upgrade.sh
   postinstall: packaging/reload.sh
   preremove: packaging/remove.sh
   postremove: packaging/reload.sh

@@ -31,16 +31,15 @@ func debugFile(ctx context.Context, path, addr string, use *engine, out, console
 	if strings.HasPrefix(addr, ":") {
 		addr = "127.0.0.1" + addr
 	}
+	if reachesOtherHosts(addr) {
+		return usageError{fmt.Errorf("--gdb %s would show the guest's memory to other hosts: give :PORT, and reach it with ssh -L PORT:127.0.0.1:PORT", addr)}
+	}
 	umask := syscall.Umask(0o177) // for a Unix socket
 	ln, err := listen(addr)
 	if syscall.Umask(umask); err != nil {
 		return errors.New(strings.Replace(err.Error(), "--listen", "--gdb", 1))
 	}
-	if at, isTCP := ln.Addr().(*net.TCPAddr); isTCP && !at.IP.IsLoopback() {
-		ln.Close()
-		return usageError{fmt.Errorf("--gdb %s would show the guest's memory to other hosts: give :%d, and reach it with ssh -L %[2]d:127.0.0.1:%[2]d", addr, at.Port)}
-	}
-	ln = loopback.Private(ln, os.Stderr)
+	ln = loopback.Private(ln, os.Stderr, nil)
 	defer context.AfterFunc(ctx, func() { ln.Close() })()
 	defer ln.Close()
 	trip, end, err := openTrip(path, use)

@@ -128,7 +128,7 @@ func screenCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		ln, err := l.listen()
+		ln, err := l.open()
 		if err != nil {
 			return err
 		}

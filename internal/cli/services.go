@@ -28,8 +28,8 @@ import (
 // listen opens HOST:PORT or the path of a Unix socket.
 func listen(addr string) (net.Listener, error) {
 	network := "tcp"
-	if strings.HasPrefix(addr, "/") || strings.HasPrefix(addr, "unix:") {
-		network, addr = "unix", strings.TrimPrefix(addr, "unix:")
+	if path, isSocket := socketPath(addr); isSocket {
+		network, addr = "unix", path
 	}
 	ln, err := net.Listen(network, addr)
 	if network == "unix" && errors.Is(err, syscall.EADDRINUSE) && abandoned(addr) && os.Remove(addr) == nil {
@@ -95,7 +95,8 @@ func withoutTime(groups []string, a slog.Attr) slog.Attr {
 func serveFirst() { _ = host.Prioritize() }
 
 func switchCommand() *cobra.Command {
-	var addr, subnet, secure, state string
+	var s service
+	var subnet, state string
 	var forwards, leases []string
 	c := &cobra.Command{
 		Use:   "switch",
@@ -111,15 +112,23 @@ func switchCommand() *cobra.Command {
 				return usageError{err}
 			}
 			cfg.Log = diagnostics()
-			if secure != "" {
-				if cfg.TLS, err = certs.ServerTLS(secure); err != nil {
+			if s.tls != "" {
+				if cfg.TLS, err = certs.ServerTLS(s.tls); err != nil {
 					return err
 				}
 			}
-			if cfg.LeaseFile, err = leaseFile(state, addr); err != nil {
+			if cfg.LeaseFile, err = leaseFile(state, &s); err != nil {
 				return err
 			}
-			ln, err := listen(addr)
+			var dirs []string
+			var earlier string
+			if cfg.LeaseFile != "" {
+				dirs = []string{filepath.Dir(cfg.LeaseFile)}
+			}
+			if netswitch.PredatesAdmission(cfg.LeaseFile) {
+				earlier = dirs[0]
+			}
+			ln, err := s.open(dirs, earlier, cfg.Log)
 			if err != nil {
 				return err
 			}
@@ -128,8 +137,7 @@ func switchCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&addr, "listen", "127.0.0.1:7077", "HOST:PORT or Unix socket path to listen on")
-	f.StringVar(&secure, "tls", "", serverFolder)
+	s.add(f, "switch", "127.0.0.1:7077", "the guests' network")
 	f.StringVar(&state, "state", "", "directory that keeps the guests' addresses across restarts; default: $STATE_DIRECTORY, the Unix socket's directory, or a per-user directory")
 	f.StringVar(&subnet, "subnet", "10.77.0.0/24", "IP subnet of the guests")
 	f.StringArrayVar(&leases, "lease", nil, "VM=ADDRESS, a fixed address for a VM's first network device, or MAC=ADDRESS for a card with its own MAC address; may be repeated")
@@ -137,24 +145,24 @@ func switchCommand() *cobra.Command {
 	return c
 }
 
-// leaseFile is where the switch that listens at addr keeps its leases. A folder that was
+// leaseFile is where the switch keeps its leases. A folder that was
 // not asked for may be out of reach: then there is none.
-func leaseFile(state, addr string) (string, error) {
-	if _, port, err := net.SplitHostPort(addr); err == nil && port == "0" && state == "" {
+func leaseFile(state string, s *service) (string, error) {
+	if _, port, err := net.SplitHostPort(s.address); err == nil && port == "0" && state == "" {
 		return "", nil // nobody finds this one again
 	}
-	name := "switch-" + strings.NewReplacer("/", "-", ":", "-").Replace(addr) + ".leases"
+	name := s.fileName(".leases")
 	if state != "" {
 		if err := os.MkdirAll(state, 0o700); err != nil {
 			return "", fmt.Errorf("--state %s: %w; name a writable directory", state, host.Why(err))
 		}
 		return filepath.Join(state, name), nil
 	}
-	if dir, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":"); dir != "" { // of systemd
+	if dir := systemdState(); dir != "" {
 		return filepath.Join(dir, name), nil
 	}
-	if strings.HasPrefix(addr, "/") || strings.HasPrefix(addr, "unix:") {
-		return strings.TrimPrefix(addr, "unix:") + ".leases", nil
+	if path, isSocket := socketPath(s.address); isSocket {
+		return path + ".leases", nil
 	}
 	if dir := host.StateOf("tandem-switch"); dir != "" {
 		return filepath.Join(dir, name), nil

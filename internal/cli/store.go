@@ -19,9 +19,10 @@ import (
 
 // storeFlags describe a store on the command line.
 type storeFlags struct {
-	listen, state, tls, flush, io, folder string
-	exports                               []string
-	unprotected                           bool
+	service
+	state, flush, io, folder string
+	exports                  []string
+	unprotected              bool
 }
 
 func storeCommand() *cobra.Command {
@@ -40,16 +41,17 @@ func storeCommand() *cobra.Command {
 			"fdatasync has made all earlier writes durable. With --flush always, each write is durable before it\n" +
 			"is acknowledged.",
 		Example: "  tandem store --listen 127.0.0.1:10809 --export web=/var/lib/tandem/web.raw\n" +
-			"  tandem store --listen 10.0.0.5:10809 --dir /srv/disks\n" +
-			"  tandem store certs /etc/tandem/store --host 10.0.0.5\n" +
-			"  tandem store --listen 10.0.0.5:10809 --tls /etc/tandem/store --state /var/lib/tandem web.raw --export db=/dev/vg0/db,cd=/srv/debian.iso,readonly",
+			"  tandem store certs /etc/tandem/store-tls --host 10.0.0.5\n" +
+			"  tandem store --listen 10.0.0.5:10809 --tls /etc/tandem/store-tls --dir /srv/disks\n" +
+			"  tandem store --listen 10.0.0.5:10809 --tls /etc/tandem/store-tls --state /var/lib/tandem web.raw --export db=/dev/vg0/db,cd=/srv/debian.iso,readonly",
 		Args: cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, files []string) error {
 			cfg, err := f.config(files)
 			if err != nil {
 				return err
 			}
-			ln, err := listen(f.listen)
+			dirs, earlier := cfg.StateDirs()
+			ln, err := f.open(dirs, earlier, cfg.Log)
 			if err != nil {
 				return err
 			}
@@ -58,21 +60,17 @@ func storeCommand() *cobra.Command {
 		},
 	}
 	fs := c.Flags()
-	fs.StringVar(&f.listen, "listen", "127.0.0.1:10809", "HOST:PORT or Unix socket path to listen on")
+	f.add(fs, "store", "127.0.0.1:10809", "the disks")
 	fs.StringArrayVar(&f.exports, "export", nil, "file or block device to serve, as NAME=PATH; separate several with commas; append ',readonly', or ',format=raw' to serve the raw bytes of a file in another format; may be repeated")
 	fs.StringVar(&f.folder, "dir", "", "also serve the NAME.raw, .img and .iso files and links in this directory, as they are added and removed")
 	aliasFlag(fs, "folder", "dir")
 	fs.StringVar(&f.state, "state", "", "directory that records each disk's newest epoch; default: next to each file; required for a block device")
-	fs.StringVar(&f.tls, "tls", "", serverFolder)
 	fs.StringVar(&f.flush, "flush", flushAsked, "when to make data durable with fdatasync: asked (when a client flushes) or always (on every write)")
 	fs.StringVar(&f.io, "io", ioCached, "I/O mode: cached (use this host's page cache) or direct (bypass it)")
 	fs.BoolVar(&f.unprotected, "allow-unprotected", false, "accept connections without an epoch even after a protected VM has used the disk")
 	c.AddCommand(storeListCommand(), storeCreateCommand(), storeResizeCommand(), storeDeleteCommand(), storeFreeCommand(), storeCertsCommand())
 	return c
 }
-
-// serverFolder describes --tls of a store or a switch.
-const serverFolder = "directory with ca-cert.pem, server-cert.pem and server-key.pem; clients must then use TLS with a certificate from this CA"
 
 // The policies of --flush.
 const (
@@ -198,7 +196,7 @@ func storeCertsCommand() *cobra.Command {
 			"store needs ca-cert.pem, server-cert.pem and server-key.pem. A client needs ca-cert.pem,\n" +
 			"client-cert.pem and client-key.pem, and names their directory in the disk's address:\n" +
 			"nbds://HOST/EXPORT?tls-certificates=DIRECTORY. Keep ca-key.pem in a safe place.",
-		Example: "  tandem store certs /etc/tandem/store --host 10.0.0.5 --host store.example",
+		Example: "  tandem store certs /etc/tandem/store-tls --host 10.0.0.5 --host store.example",
 		Args:    args(1, 1, "a directory"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(hosts) == 0 {

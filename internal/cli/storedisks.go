@@ -153,7 +153,7 @@ func checkUnprotected(ctx context.Context, daemon *client.Client, disk string, o
 
 func storeListCommand() *cobra.Command {
 	return aboutDisk("list STORE", "List a store's disks and the VMs that they belong to", "",
-		"  tandem store list nbd://10.0.0.5\n  tandem store list 'nbds://10.0.0.5?tls-certificates=/etc/tandem/store'", 1, 1, "the nbd:// address of a store",
+		"  tandem store list nbd://10.0.0.5\n  tandem store list 'nbds://10.0.0.5?tls-certificates=/etc/tandem/store-tls'", 1, 1, "the nbd:// address of a store",
 		func(ctx context.Context, c *cobra.Command, o *output, args []string) error {
 			names, err := nbd.List(ctx, args[0])
 			if err != nil {

@@ -36,3 +36,13 @@ func TestUnitsGoOnTrying(t *testing.T) {
 		}
 	}
 }
+
+// Without netlink, a store or a switch on loopback could not tell who connects, and would refuse everybody.
+func TestServiceUnitsAllowNetlink(t *testing.T) {
+	for _, name := range []string{"store", "switch"} {
+		unit, err := os.ReadFile("../../packaging/tandem-" + name + ".service")
+		if err != nil || !strings.Contains(string(unit), " AF_NETLINK\n") {
+			t.Errorf("the unit of the %s lacks AF_NETLINK (%v)", name, err)
+		}
+	}
+}

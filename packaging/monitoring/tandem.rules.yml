@@ -230,4 +230,4 @@ groups:
         annotations:
           runbook_url: "{{ $externalLabels.dashboard_url }}/manual/reference/conditions.html#host-down"
           summary: "No tandem node is scraped"
-          description: "The VMs are not being monitored. Check that the daemons run with --metrics and that Prometheus can reach them."
+          description: "The VMs are not being monitored. Check that the daemons run with --api or --metrics, and that Prometheus can reach them."

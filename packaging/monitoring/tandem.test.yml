@@ -129,7 +129,7 @@ tests:
             exp_annotations:
               runbook_url: "/manual/reference/conditions.html#host-down"
               summary: No tandem node is scraped
-              description: The VMs are not being monitored. Check that the daemons run with --metrics and that Prometheus can reach them.
+              description: The VMs are not being monitored. Check that the daemons run with --api or --metrics, and that Prometheus can reach them.
 
   - name: the machine with the witness, the store and the switch loses power; later a bridge is removed
     interval: 30s

@@ -69,6 +69,9 @@ func (l *Lab) Crash(host string) {
 // Start starts tandem on a host.
 func (l *Lab) Start(host string, args ...string) *exec.Cmd {
 	l.T.Helper()
+	if (args[0] == "store" || args[0] == "switch") && !slices.Contains(args, "--tls") {
+		args = append(slices.Clone(args), "--insecure") // the lab's network has no strangers
+	}
 	log, err := os.OpenFile(l.Path(host+"-"+args[0]+".log"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		l.T.Fatal(err)

@@ -135,7 +135,7 @@ var mutants = append([]mutant{
 	{"a newer epoch does not wait for the older one's writes", "internal/services/store/fence.go",
 		"		<-old.drained\n", "		_ = old\n", "./internal/services/store", "TestFenceDrains", ""},
 	{"the store forgets its epoch as it restarts", "internal/services/store/fence.go",
-		"\"%020d\\n\", epoch)", "\"%020d\\n\", 0*epoch)", "./internal/services/store", "TestFenceRestart", ""},
+		"\" %19d\\n\", epoch)", "\" %19d\\n\", 0*epoch)", "./internal/services/store", "TestFenceRestart", ""},
 	{"what comes while a port is fenced overtakes what was kept", "internal/services/netswitch/server.go",
 		"		s.ports[id] = p\n", "		s.ports[id], p.open = p, true\n", "./internal/services/netswitch", "TestKeptWhileOpening", ""},
 	{"the switch forwards for an older epoch", "internal/core/vswitch/vswitch.go",

@@ -5,6 +5,7 @@ package loopback
 import (
 	"net"
 	"os"
+	"slices"
 	"testing"
 )
 
@@ -33,7 +34,7 @@ func TestPrivate(t *testing.T) {
 			if c.closes {
 				client.Close()
 			}
-			conn, err := listener{l, c.users, func() { l.Close() }}.Accept()
+			conn, err := listener{l, func(uid uint32) bool { return slices.Contains(c.users, uid) }, func() { l.Close() }}.Accept()
 			if (err == nil) != c.admitted {
 				t.Errorf("got %v, %v", conn, err)
 			}

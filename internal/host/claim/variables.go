@@ -32,7 +32,7 @@ func (f *Folder) SaveVariables(epoch event.Epoch, flash []byte) error {
 	if cur, err := f.Read(); err != nil || cur.Epoch > epoch {
 		return err
 	}
-	if err := atomicfile.Write(f.variablesPath(epoch), 0o644, flash); err != nil {
+	if err := atomicfile.Write(f.variablesPath(epoch), 0o640, flash); err != nil {
 		return err
 	}
 	epochs, err := f.variableEpochs()

@@ -11,9 +11,8 @@ import (
 	"slices"
 	"strconv"
 
-	"golang.org/x/sys/unix"
-
 	"tandem/client"
+	"tandem/internal/base/loopback"
 )
 
 // A VM of tandem run has no control socket. It offers its screen on an abstract Unix socket, which
@@ -23,22 +22,12 @@ import (
 // RunSocket returns the address of the socket of the tandem run with a process ID.
 func RunSocket(pid int) string { return "@tandem-screen-" + strconv.Itoa(pid) }
 
-// PeerOf returns who is at the other end of a Unix socket.
-func PeerOf(conn net.Conn) (peer *unix.Ucred, err error) {
-	raw, err := conn.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		return nil, err
-	}
-	controlErr := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	return peer, errors.Join(controlErr, err)
-}
-
 // connectRun connects to the socket of a process, and returns the user who runs that process.
 func connectRun(pid int) (conn net.Conn, uid int, err error) {
 	if conn, err = net.Dial("unix", RunSocket(pid)); err != nil {
 		return nil, 0, err
 	}
-	peer, err := PeerOf(conn)
+	peer, err := loopback.PeerOf(conn)
 	if err == nil && int(peer.Pid) != pid {
 		err = errors.New("another process has its socket")
 	}

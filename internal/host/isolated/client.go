@@ -98,7 +98,7 @@ func (c *Copy) Console() (net.Conn, error) {
 
 // Forward joins the connections of a listener with the guest, until the listener is closed. It admits only this user and root.
 func (c *Copy) Forward(l *net.TCPListener, t Target) {
-	for private := loopback.Private(l, os.Stderr); ; {
+	for private := loopback.Private(l, os.Stderr, nil); ; {
 		accepted, _ := private.Accept()
 		conn, open := accepted.(*net.TCPConn)
 		if !open {

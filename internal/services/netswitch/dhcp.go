@@ -108,6 +108,8 @@ func newDHCP(cfg Config, start time.Time) *dhcp {
 	})
 	if err != nil {
 		cfg.Log.Warn("switch: the saved DHCP leases were lost; guests that answer keep their addresses", "err", err)
+	} else if PredatesAdmission(cfg.LeaseFile) {
+		d.save()
 	}
 	return d
 }
@@ -269,9 +271,12 @@ func (d *dhcp) inUse(now time.Duration, m vswitch.MAC, ip netip.Addr) {
 // tell writes the leases to their file if that says too little of one.
 func (d *dhcp) tell(ip netip.Addr) {
 	l, ok := d.leases[ip]
-	if !ok || l.until < l.told+tellAfter {
-		return
+	if ok && l.until >= l.told+tellAfter {
+		d.save()
 	}
+}
+
+func (d *dhcp) save() {
 	if err := d.book.write(d.leases); err != nil {
 		d.cfg.Log.Warn("switch: DHCP leases can't be saved for the next start", "err", err)
 	}

@@ -29,7 +29,8 @@ type leaseBook struct {
 
 // storedLeases is the file, JSON.
 type storedLeases struct {
-	Leases []storedLease `json:"leases"`
+	Version int           `json:"version"` // 0 up to release 0.10.0
+	Leases  []storedLease `json:"leases"`
 }
 
 type storedLease struct {
@@ -40,6 +41,13 @@ type storedLease struct {
 
 // maxLeaseFile bounds what is read, in bytes.
 const maxLeaseFile = 64 << 20
+
+// PredatesAdmission reports whether a lease file was last written by 0.10.0 or earlier, when a switch admitted everybody by default.
+func PredatesAdmission(leaseFile string) bool {
+	var s storedLeases
+	text, err := os.ReadFile(leaseFile)
+	return err == nil && json.Unmarshal(text, &s) == nil && s.Version == 0
+}
 
 // read gives the leases to add, each with the time since the start at which it ends. Whoever may
 // write the file may say anything in it.
@@ -72,7 +80,7 @@ func (b leaseBook) write(leases map[netip.Addr]lease) error {
 	if b.path == "" {
 		return nil
 	}
-	var s storedLeases
+	s := storedLeases{Version: 1}
 	for ip, l := range leases {
 		if l.mac != (vswitch.MAC{}) {
 			s.Leases = append(s.Leases, storedLease{l.mac.String(), ip, b.start.Add(l.until).UTC().Truncate(time.Second)})

@@ -241,7 +241,7 @@ func loadEpoch(path string) (uint64, error) {
 	return epoch, nil
 }
 
-// saveEpoch writes the epoch down durably. A failover waits for that.
+// saveEpoch writes the epoch down durably. A failover waits for that. The leading space is what predatesAdmission looks for.
 func saveEpoch(path string, epoch uint64) error {
-	return filedisk.Overwrite(path, fmt.Appendf(nil, "%020d\n", epoch))
+	return filedisk.Overwrite(path, fmt.Appendf(nil, " %19d\n", epoch))
 }

@@ -169,7 +169,7 @@ func TestFenceRestart(t *testing.T) {
 		if dir != "" {
 			state = filepath.Join(dir, "disk.epoch")
 		}
-		if b, err := os.ReadFile(state); err != nil || string(b) != "00000000000000000007\n" {
+		if b, err := os.ReadFile(state); err != nil || string(b) != "                   7\n" {
 			t.Errorf("state %q, %v", b, err)
 		}
 		s.stop()

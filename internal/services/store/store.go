@@ -34,7 +34,7 @@
 // kernel has forgotten what it couldn't write.
 //
 // With TLS clients must start it before anything else, and show a certificate of
-// the same CA. Without, nobody is authenticated: keep the port on the storage network.
+// the same CA. Without, the listener decides who may connect.
 package store
 
 import (

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 
+	"tandem/internal/base/loopback"
 	"tandem/internal/host/control"
 )
 
@@ -34,7 +35,7 @@ func (l ownListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if peer, err := control.PeerOf(conn); err == nil && (peer.Uid == 0 || int(peer.Uid) == os.Geteuid()) {
+		if peer, err := loopback.PeerOf(conn); err == nil && (peer.Uid == 0 || int(peer.Uid) == os.Geteuid()) {
 			return conn, nil
 		}
 		conn.Close()
