@@ -3,7 +3,9 @@
 package node
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +17,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/services/filedisk"
 )
 
 // A request that destroys data names the loss in a dry run, is refused without a confirmation, and is carried out with one.
@@ -72,6 +75,25 @@ func TestDryRunOfChanges(t *testing.T) {
 		if v := d.filled("db"); err != nil || v.FT || v.Schedule != nil {
 			t.Errorf("after a dry run (%v), FT is %v and the schedule %v", err, v.FT, v.Schedule)
 		}
+	}
+}
+
+// A disk that was filled from an image or a snapshot has checksums before a guest or a verification has touched it.
+func TestFilledDisksHaveChecksums(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.replicatedVM("db", "then")
+	root, name := diskFile(d.state, "db", string(d.filled("db").Spec.Disks[0])), d.snapshot("db", "a")
+	for _, source := range []string{"an image", "a snapshot"} {
+		f, err := os.Open(root)
+		d.must(err)
+		sums, other := filedisk.NewChecker(f, 2<<20), bytes.Repeat([]byte("rot!"), 128)
+		if err := sums.Check(other, 0); !errors.Is(err, filedisk.ErrDamaged) {
+			t.Errorf("other data passes for that from %s: %v", source, err)
+		}
+		sums.Close()
+		d.must(errors.Join(f.Close(), d.RestoreSnapshot(client.Confirmed(ctx), "db", name, client.RestoreSnapshotRequest{})))
+		d.filled("db")
 	}
 }
 

@@ -76,15 +76,21 @@ func (d DiskDir) List() (map[string]fs.FileInfo, error) {
 	return disks, err
 }
 
-// Install makes a file the copy of a disk, instead of the copy that was there.
+// Install makes a file the copy of a disk, instead of the copy that was there. Its checksums come with it, if it has any.
 func (d DiskDir) Install(file, address string) error {
 	if err := d.forgetChanges(address); err != nil {
 		return err
 	}
-	if err := os.Rename(file, d.Resolve(address)); err != nil {
-		return err
+	for _, suffix := range filedisk.TrackedFiles() {
+		err := os.Rename(file+suffix, d.Resolve(address)+suffix)
+		if err == nil {
+			err = d.adopt(d.Resolve(address) + suffix)
+		}
+		if err != nil && (suffix == "" || !errors.Is(err, fs.ErrNotExist)) {
+			return err
+		}
 	}
-	return errors.Join(d.adopt(d.Resolve(address)), d.sync())
+	return d.sync()
 }
 
 // adopt gives a file to the owner of the directory, which is the VM's user.

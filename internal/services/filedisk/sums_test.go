@@ -3,8 +3,10 @@
 package filedisk
 
 import (
+	"bytes"
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -167,5 +169,24 @@ func TestReplicaIsReadFromItsDevice(t *testing.T) {
 	fill()
 	if f.open(); cached() {
 		t.Error("a page that an earlier process has written is still cached")
+	}
+}
+
+// A file that another program has written gets checksums for all its data.
+func TestAddSums(t *testing.T) {
+	const size, at = 8 << 20, 5<<20 + 512
+	path, data := filepath.Join(t.TempDir(), "disk"), bytes.Repeat([]byte("data"), 128)
+	f, err := os.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt(data, at); errors.Join(err, f.Truncate(size), AddSums(path)) != nil {
+		t.Fatal("the file or its checksums can't be written")
+	}
+	sums := NewChecker(f, size)
+	defer sums.Close()
+	if good, bad := sums.Check(data, at), sums.Check(data, at+512); good != nil || !errors.Is(bad, ErrDamaged) {
+		t.Errorf("the right data: %v; other data: %v", good, bad)
 	}
 }

@@ -27,6 +27,26 @@ func OpenTracked(path string, wake func()) (Tracked, error) {
 	return Tracked{d}, nil
 }
 
+// TrackedFiles returns what follows the path of a Tracked disk in the names of its files, beginning with the disk's own.
+func TrackedFiles() []string { return []string{"", SumsSuffix, IntentsSuffix} }
+
+// AddSums gives checksums to a file that has just been written, and is to become a Tracked disk.
+func AddSums(path string) error {
+	t, err := OpenTracked(path, func() {})
+	if err != nil {
+		return err
+	}
+	b := make([]byte, 1<<20)
+	for start, end := range sparse.Ranges(t.file.f, t.Size()) {
+		for off := start; off < end && err == nil; off += uint64(len(b)) {
+			piece := b[:min(uint64(len(b)), end-off)]
+			_, err = t.file.f.ReadAt(piece, int64(off))
+			err = t.file.sums.written(piece, off, err)
+		}
+	}
+	return errors.Join(err, t.Close())
+}
+
 // Closed reports whether Close was called.
 func (t Tracked) Closed() bool {
 	t.mu.Lock()

@@ -19,6 +19,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/services/filedisk"
 )
 
 // FetchDisks copies idle disks from another host, and returns when the task for that has ended.
@@ -95,7 +96,8 @@ func (sg *Storage) receiveDisks(ctx context.Context, r *tasks.Run, from client.N
 		err = in.Unpack(staging, snapshot.SmallReserve, func(snapshot.File) bool { return true })
 	}
 	for i := 0; i < len(disks) && err == nil; i++ {
-		err = sg.local.Account.GiveOne(snapshot.UnpackedDisk(staging, i))
+		file := snapshot.UnpackedDisk(staging, i)
+		err = cmp.Or(filedisk.AddSums(file), sg.local.Account.GiveOne(file))
 	}
 	return err
 }

@@ -43,9 +43,14 @@ func (sg *Storage) temporaryPath() string {
 // installLink makes a file this host's copy of a disk. The file keeps its old name too, so that the step can be repeated.
 func (sg *Storage) installLink(file, vm, address string) (err error) {
 	link := sg.temporaryPath()
-	defer os.Remove(link)
-	if err := cmp.Or(sg.local.MakeDiskDir(vm), os.Link(file, link)); err != nil {
+	if err := sg.local.MakeDiskDir(vm); err != nil {
 		return err
+	}
+	for _, suffix := range filedisk.TrackedFiles() {
+		defer os.Remove(link + suffix)
+		if err := os.Link(file+suffix, link+suffix); err != nil && (suffix == "" || !errors.Is(err, os.ErrNotExist)) {
+			return err
+		}
 	}
 	// The lock keeps a concurrent fetch from an evacuated host from replacing the file (installDisks).
 	sg.table.Exclusively(func() { err = sg.local.DiskDir(vm).Install(link, address) })
@@ -63,17 +68,17 @@ func (sg *Storage) makeFile(path string, size uint64) error {
 	return sg.local.Account.GiveOne(path)
 }
 
-// fillFile writes a new file that can become a copy of a disk.
+// fillFile writes a new file that can become a copy of a disk, and its checksums.
 func (sg *Storage) fillFile(path string, size uint64, fill func(world.Disk, <-chan struct{}) error) error {
 	if err := sg.makeFile(path, size); err != nil {
 		return err
 	}
 	woken, wake := wakeChannel()
-	d, err := filedisk.Open(path, filedisk.Options{Raw: true}, wake)
+	d, err := filedisk.OpenTracked(path, wake)
 	if err != nil {
 		return err
 	}
-	return sg.finishFile(d, fill(d, woken))
+	return sg.finishFile(d.Disk, fill(d, woken))
 }
 
 // finishFile closes a disk. If writing has failed with err, it returns the disk's more exact description of the fault.
