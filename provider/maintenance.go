@@ -4,7 +4,9 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
@@ -27,7 +29,7 @@ func (maintenanceResource) Schema(_ context.Context, _ resource.SchemaRequest, r
 	resp.Schema = schema.Schema{Description: "Evacuates a host, as tandem cluster evacuate does. Destroying it puts the host back into service.", Attributes: map[string]schema.Attribute{
 		"host":  schema.StringAttribute{Required: true, PlanModifiers: []planmodifier.String{stringplanmodifier.RequiresReplace()}},
 		"force": schema.BoolAttribute{Optional: true, Description: "Proceed even if VMs lose their protection, which they do with two servers."},
-		"state": schema.StringAttribute{Computed: true, Description: "entering, or ready once the host is safe to switch off. A refresh updates it."},
+		"state": schema.StringAttribute{Computed: true, Description: "entering, or ready once the host is safe to switch off. An apply waits for that."},
 	}}
 }
 
@@ -67,7 +69,22 @@ func (r maintenanceResource) evacuate(ctx context.Context, plan tfsdk.Plan, stat
 		return
 	}
 	v["state"] = textValue(string(client.MaintenanceEntering))
-	v.save(ctx, state, diags)
+	v.save(ctx, state, diags) // the host is in maintenance, whatever happens next
+	if report(diags, "The host is not safe to switch off", r.waitReady(ctx, v.text("host"))) {
+		values{"state": textValue(string(client.MaintenanceReady))}.save(ctx, state, diags)
+	}
+}
+
+// evacuationTime is how long the copies may take to leave a host.
+const evacuationTime = 30 * time.Minute
+
+func (r maintenanceResource) waitReady(ctx context.Context, host string) error {
+	for end := time.Now().Add(evacuationTime); time.Now().Before(end); time.Sleep(retryPause) {
+		if state, err := r.stateOf(ctx, host); err != nil || state == client.MaintenanceReady {
+			return err
+		}
+	}
+	return fmt.Errorf("it is still needed after %v: tandem status says why", evacuationTime)
 }
 
 func (r maintenanceResource) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/terraform-plugin-framework/attr"
@@ -16,6 +17,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/types"
 
 	"tandem/client"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 )
 
@@ -26,7 +28,7 @@ var options = map[string]struct {
 }{
 	"delete_disks":     {types.BoolValue(false), "Delete the VM's replicated disks when the VM is destroyed or replaced. It must have been applied before that."},
 	"allow_restart":    {types.BoolValue(false), "Shut the VM down and start it again if a change needs that."},
-	"force":            {types.BoolValue(false), "Accept a size that may starve the guest, or leave it without a backup. Detach a disk that the guest has mounted."},
+	"force":            {types.BoolValue(false), "Accept a size that may starve the guest, or leave it without a backup. Detach a disk that may be in use, move a disk onto data, or keep fewer snapshots or less history."},
 	"spare_drives":     {types.Int64Value(defaultSpare), "Empty drives that a new VM gets, for disks that are added later."},
 	"wait_timeout":     {types.StringValue("30m"), "How long to wait for each step, such as filling the disks or protection."},
 	"shutdown_timeout": {types.StringValue("2m"), "How long the guest may take to shut down before its power is cut."},
@@ -107,6 +109,7 @@ func durationOf(a values, name string) (time.Duration, error) {
 // refreshed returns the attributes of the VM as it is. A value that still has the recorded effect keeps its spelling.
 func (v vm) refreshed(is client.VMInfo) values {
 	now := maps.Clone(v.values)
+	is.Spec = v.managed(is.Spec)
 	now["ft"], now["power"] = types.BoolValue(is.FT), types.BoolValue(is.Power && !is.Off())
 	for name, o := range options {
 		if now[name].IsNull() { // the VM is being imported
@@ -168,5 +171,26 @@ func (v vm) createRequest() client.CreateRequest {
 			q.FromImage = append(q.FromImage, name)
 		}
 	}
+	if q.Spec.Image != "" {
+		q.FromImage = append(q.FromImage, "check_commands")
+	}
 	return q
+}
+
+// imageChecks returns the check that a VM has from its image, unless check_commands has one of that name. The provider leaves it alone.
+func (v vm) imageChecks(has client.Spec) []string {
+	if len(vmspec.KeepImageCheck(nil, v.spec.CheckCommands)) > 0 {
+		return nil
+	}
+	return vmspec.KeepImageCheck(nil, has.CheckCommands)
+}
+
+// managed returns a VM's settings without imageChecks.
+func (v vm) managed(has client.Spec) client.Spec {
+	kept := v.imageChecks(has)
+	has.CheckCommands = slices.DeleteFunc(slices.Clone(has.CheckCommands), func(check string) bool { return slices.Contains(kept, check) })
+	if len(has.CheckCommands) == 0 {
+		has.CheckCommands = nil
+	}
+	return has
 }

@@ -152,6 +152,8 @@ func TestSettingsRoundTrip(t *testing.T) {
 type daemon struct {
 	answer  func(request string) (any, error)
 	changes []string
+
+	destroys bool // each change needs a confirmation
 }
 
 func (d *daemon) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -160,7 +162,12 @@ func (d *daemon) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodGet {
 		d.changes = append(d.changes, request)
 	}
-	api.Answer(func(*http.Request) (any, error) { return d.answer(request) })(w, httptest.NewRequest(r.Method, "/", nil))
+	api.Answer(func(*http.Request) (any, error) {
+		if d.destroys && r.Method != http.MethodGet && r.URL.Query().Get("force") != "yes" {
+			return nil, client.AskForConfirmation("data would be lost")
+		}
+		return d.answer(request)
+	})(w, httptest.NewRequest(r.Method, "/", nil))
 	return w.Result(), nil
 }
 
@@ -264,6 +271,42 @@ func TestImportedMachineMustBeDescribed(t *testing.T) {
 		d := &daemon{answer: func(string) (any, error) { return client.VM{Spec: spec}, nil }}
 		if text := d.apply(t, absent, object(t, baseConfig, "")); !strings.Contains(text, says) || len(d.changes) != 1 || !strings.Contains(d.changes[0], `"dry_run":true`) {
 			t.Errorf("the requests are %q, and the provider says %q", d.changes, text)
+		}
+	}
+}
+
+// The check that a Compose guest has from its image stays beside the configured ones, and goes only after it was configured itself.
+func TestImageCheckStays(t *testing.T) {
+	const containers = "check-containers,name=containers"
+	spec := client.Spec{Image: "db", OnCrash: vmspec.OnCrashReset, CheckCommands: []string{"old", containers}}
+	for state, want := range map[string]string{`["old"]`: `["new","` + containers + `"]`, `["old", "` + containers + `"]`: `["new"]`} {
+		d := &daemon{answer: func(string) (any, error) { return client.VM{Spec: spec}, nil }}
+		text := d.apply(t, object(t, baseState, `"check_commands": `+state), object(t, baseConfig, `"check_commands": ["new"]`))
+		if !slices.Equal(d.changes, []string{`PATCH /v1/vms/db {"settings":{"check_commands":` + want + `}}`}) {
+			t.Errorf("from %s, the requests are %q, and the provider says %q", state, d.changes, text)
+		}
+	}
+	v := vm{spec: client.Spec{Image: "db", CheckCommands: []string{"old"}}}
+	if got := v.managed(spec).CheckCommands; !slices.Equal(got, v.spec.CheckCommands) {
+		t.Errorf("a refresh finds the checks %q", got)
+	}
+	d := &daemon{answer: func(string) (any, error) { return nil, errors.New("no room") }}
+	d.apply(t, absent, object(t, baseConfig, `"check_commands": ["old"]`))
+	if !strings.Contains(d.changes[len(d.changes)-1], `"from_image":["cpus","check_commands"]`) {
+		t.Errorf("a new VM is requested with %q", d.changes)
+	}
+}
+
+// Only force = true confirms that fewer snapshots or less history are kept.
+func TestKeepingLess(t *testing.T) {
+	const state = `"snapshots": {"every": "1h", "keep": 8}, "archive": "nas", "archive_keep": "48h"`
+	for _, less := range []string{strings.Replace(state, "8}", "3}", 1), strings.Replace(state, "48h", "24h", 1)} {
+		for _, force := range []bool{false, true} {
+			d := &daemon{destroys: true, answer: func(string) (any, error) { return client.VMInfo{}, nil }}
+			text := d.apply(t, object(t, baseState, state), object(t, baseConfig, fmt.Sprintf(`%s, "force": %t`, less, force)))
+			if len(d.changes) != 1 || force && text != "" || !force && !strings.Contains(text, "with force = true") {
+				t.Errorf("%s, force = %t: the requests are %q, and the provider says %q", less, force, d.changes, text)
+			}
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
@@ -51,7 +52,7 @@ func (j vmJob) checkImage(ctx context.Context, q client.CreateRequest) error {
 		return fmt.Errorf("the image %s has %d disks: list each of them in disks, such as 1 = {}", q.Spec.Image, len(has))
 	}
 	for _, s := range settings {
-		if !s.fromImage() && s.differs(trial.Spec, q.Spec) {
+		if !s.fromImage() && s.differs(j.managed(trial.Spec), q.Spec) {
 			return fmt.Errorf("the image %s brings its own hardware: write %s = %s", q.Spec.Image, s.name, s.value(trial.Spec))
 		}
 	}
@@ -188,6 +189,13 @@ func (j vmJob) attach(ctx context.Context, slot int) (disk, error) {
 
 // changeSettings changes the settings and the protection.
 func (j vmJob) changeSettings(ctx context.Context, c change) error {
+	if !slices.Equal(c.from.spec.CheckCommands, j.spec.CheckCommands) {
+		is, err := j.client.VM(ctx, j.name)
+		if err != nil {
+			return err
+		}
+		c.to.spec.CheckCommands = vmspec.KeepImageCheck(j.spec.CheckCommands, c.from.imageChecks(is.Spec))
+	}
 	runs := c.runsThrough()
 	q := client.VMChange{Force: j.is("force"), Settings: c.fields(func(s setting) bool { return !runs || !c.live(s) })}
 	if c.from.is("ft") != j.is("ft") {
@@ -198,7 +206,7 @@ func (j vmJob) changeSettings(ctx context.Context, c change) error {
 	}
 	var err error
 	if q.FT != nil || q.Memory != nil || len(q.Settings) > 0 {
-		err = j.client.ChangeVM(ctx, j.name, q)
+		err = j.client.ChangeVM(j.forced(ctx), j.name, q)
 	}
 	if runs && err == nil {
 		err = j.changeLive(ctx, c)
@@ -282,7 +290,7 @@ func (j vmJob) setSchedule(ctx context.Context) error {
 	if j.values["snapshots"].IsNull() {
 		return j.client.Unschedule(ctx, j.name)
 	}
-	return j.client.Schedule(ctx, j.name, j.schedule)
+	return askForForce(j.client.Schedule(j.forced(ctx), j.name, j.schedule))
 }
 
 func (j vmJob) destroy(ctx context.Context) error {
