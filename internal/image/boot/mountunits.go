@@ -99,7 +99,7 @@ func (t *FileTree) doubtUnnamed() {
 		}
 		if v.lastMountPoint() == "" {
 			if _, records := v.fileSystem.(extFS); !records && v.format != "FAT" { // FAT is nearly always the firmware's
-				t.roots[0].Notes = append(t.roots[0].Notes, "a mount by hand may have hidden files, and "+v.unnamed())
+				t.doubtEverywhere(v)
 			}
 			continue
 		}
@@ -109,7 +109,35 @@ func (t *FileTree) doubtUnnamed() {
 			t.notes[point] = v.unnamed()
 			continue
 		}
-		under, _ := tree.Lookup(walker{t, t.Root()}, point) // it has names
-		t.attach(point, unreadable(fmt.Errorf("%s; for the files that it hid, add --volume %s", v.unnamed(), cmp.Or(under.volume, v).title)))
+		t.refuse(point, v)
 	}
+}
+
+// doubtEverywhere deals with an XFS or a Btrfs, which does not record where it was mounted. It may have hidden any directory
+// but /etc, without which the guest does not run.
+func (t *FileTree) doubtEverywhere(v *guestVolume) {
+	if slices.ContainsFunc(t.volumes, func(other *guestVolume) bool { return other.named && other.uuid == v.uuid }) {
+		return // it is a snapshot of a mounted file system, or another of its devices
+	}
+	for _, name := range t.namesIn("/") {
+		point := "/" + name
+		switch {
+		case point == "/etc" || t.resolve(point) != point:
+		case len(t.namesIn(point)) > 0:
+			t.refuse(point, v)
+		case t.notes[point] == "" && t.isDirectory(point):
+			t.notes[point] = v.unnamed()
+		}
+	}
+}
+
+func (t *FileTree) isDirectory(name string) bool {
+	f, err := tree.Lookup(walker{t, t.Root()}, name)
+	return err == nil && f.Info().Kind() == tree.Directory
+}
+
+// refuse makes a directory with files unreadable, because a volume may have hidden them.
+func (t *FileTree) refuse(point string, v *guestVolume) {
+	under, _ := tree.Lookup(walker{t, t.Root()}, point) // it has names
+	t.attach(point, unreadable(fmt.Errorf("%s; for the files in %s that it may have hidden, add --volume %s", v.unnamed(), point, cmp.Or(under.volume, v).title)))
 }

@@ -4,12 +4,15 @@ package guestfiles_test
 
 import (
 	"errors"
+	"io"
 	"io/fs"
+	"os"
 	"strings"
 	"testing"
 
 	"tandem/internal/image/guestfiles"
 	gt "tandem/internal/image/guestfiles/guestfilestest"
+	"tandem/internal/image/tree/treetest"
 )
 
 // contentOf returns a file's content or its error, and then the warnings.
@@ -80,6 +83,39 @@ func TestFstab(t *testing.T) {
 	if r.Failed != 2 || len(warnings) != 6 {
 		t.Errorf("a copy of everything has %d failures, and warns of %q", r.Failed, warnings)
 	}
+}
+
+// An XFS or a Btrfs that nothing names may have been mounted anywhere, so no file that it may have hidden is returned.
+func TestMountedByHand(t *testing.T) {
+	for _, sample := range []string{"xfs/testdata/xfs.zst", "btrfs/testdata/btrfs.zst"} {
+		dir := t.TempDir()
+		gt.Shell(t, dir, `mkdir -p root/{etc,srv/data}; touch root/etc/fstab; echo one | tee root/x root/etc/x >root/srv/data/x; ln -s srv/data root/link
+			mkfs.ext4 -q -d root root.raw 4M`)
+		disks := []string{dir + "/root.raw", unpacked(t, "../"+sample)}
+		c := gt.Open(t, "", disks...)
+		for _, path := range []string{"/srv/data/x", "/link/x", "/srv"} {
+			if got := contentOf(c, path); !strings.HasPrefix(got, "refused") || !strings.Contains(got, "--volume disk0") || !strings.Contains(got, "--volume disk1") {
+				t.Errorf("with %s, %s has %q", sample, path, got)
+			}
+		}
+		if got := contentOf(c, "/x") + contentOf(c, "/etc/x") + contentOf(gt.Open(t, "disk0", disks...), "/srv/data/x"); got != "one\none\none\n" {
+			t.Errorf("with %s, the files that are certain have %q", sample, got)
+		}
+	}
+}
+
+// unpacked returns the path of a sparse file with a packed disk.
+func unpacked(t *testing.T, packed string) string {
+	t.Helper()
+	disk := treetest.Open(t, packed)
+	file, err := os.Create(t.TempDir() + "/disk.raw")
+	gt.Check(t, err)
+	for _, at := range disk.Blocks() {
+		_, err := io.Copy(io.NewOffsetWriter(file, at), io.NewSectionReader(disk, at, 4096))
+		gt.Check(t, err)
+	}
+	gt.Check(t, errors.Join(file.Truncate(disk.Size), file.Close()))
+	return file.Name()
 }
 
 // A journal that can't be read spoils only its own file system.
