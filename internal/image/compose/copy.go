@@ -122,10 +122,10 @@ func (d *data) walk(ctx context.Context, disk *ext4.FS, s origin.Selection, prog
 		d.warn(d.Name, "%d files lose extended attributes, for example: %v", losses, firstLoss)
 	}
 	if errors.Is(err, origin.ErrChanged) && len(missing) == 0 {
-		if !s.Shallow {
-			d.warn(d.Name, "%v: if it is part of a database, stop what writes to it, and build again", err)
+		if s.Shallow { // an outline need not be consistent
+			return nil
 		}
-		return nil
+		err = fmt.Errorf("%w: stop what writes to it, or skip it with --leave-out", err)
 	}
 	if err == nil && len(missing) > 0 {
 		err = fmt.Errorf("%q did not arrive", sorted(missing)[0])

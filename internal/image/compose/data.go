@@ -279,7 +279,7 @@ func (d *data) warnOfWriters() {
 				return m.RW && (contains(it.path, source) || contains(it.Real, source) || contains(source, it.path))
 			}
 			if (!d.all || !d.owns(c)) && slices.ContainsFunc(c.Mounts, writes) {
-				d.warn(it.name, "the container %s keeps running and can write there, so the copy of a database would be damaged: stop it first (--with-data stops the project's own)", c)
+				d.warn(it.name, "the container %s keeps running and can write there, and the build fails if it does so during the copy: stop it first (--with-data stops the project's own)", c)
 			}
 		}
 	}

@@ -103,6 +103,7 @@ func TestStackRunsAgain(t *testing.T) {
 		"restart":     {"", "", saveAndStop + "start db web\n"},
 		"vanished":    {"rm -rf v/f00", "f00", saveAndStop + again},
 		"full":        {"yes | head -c 40M >v/f00/wal", "full", saveAndStop + again},
+		"changing":    {`printf '#!/bin/sh\n/bin/tar "$@"; exit 1' >bin/tar; chmod +x bin/tar`, "--leave-out", saveAndStop + again},
 		"revived":     {"rm stopped", "during the copy", saveAndStop + again},
 		"unstoppable": {"exit 1", "exit status 1", "save -- sha256:1\nstop web\nstop web\nstart web\n"},
 		"interrupted": {"if mkdir waits; then exec sleep 600; fi", "canceled", "save -- sha256:1\nstop web\nstop web\nstart web\n"},
