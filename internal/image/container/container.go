@@ -224,10 +224,7 @@ func (r containerRoot) change(name string, h *tar.Header, body io.Reader) error 
 	switch h.Typeflag {
 	case tar.TypeReg, tar.TypeDir, tar.TypeSymlink, tar.TypeChar, tar.TypeBlock, tar.TypeFifo:
 		h.Name = strings.TrimPrefix(name, "/")
-		if err := r.Plain(deb.Entry{Header: h}, body); err != nil {
-			return err
-		}
-		return r.keepCapabilities(name, h)
+		return r.Plain(deb.Entry{Header: h}, body)
 	}
 	return fmt.Errorf("%s has type %q", name, h.Typeflag)
 }

@@ -3,16 +3,12 @@
 package container
 
 import (
-	"archive/tar"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-
-	"tandem/internal/image/ext4"
-	"tandem/internal/image/tree"
 )
 
 // What of a container image's configuration needs more than a line: see "Properties" in the
@@ -65,16 +61,6 @@ func (r containerRoot) known(u user) {
 	if r.account("/etc/passwd", strconv.FormatUint(u.uid, 10)) == nil {
 		r.Add("/etc/passwd", 0o644, fmt.Sprintf("user%d:x:%d:%d::%s:/bin/sh\n", u.uid, u.uid, u.gid, u.home))
 	}
-}
-
-// keepCapabilities gives a file the privileges that its program needs if it does not run as root.
-func (r containerRoot) keepCapabilities(name string, h *tar.Header) error {
-	const key = "security.capability"
-	value := h.PAXRecords[ext4.XattrRecord+key]
-	if value == "" {
-		return nil
-	}
-	return r.Fs.AddXattrs(name, tree.Xattr{Name: key, Value: []byte(value)})
 }
 
 // lost is what the image asks for and the guest doesn't have.

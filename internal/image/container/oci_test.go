@@ -276,7 +276,7 @@ func TestWhiteouts(t *testing.T) {
 func TestContainerConfig(t *testing.T) {
 	a := imagetest.NewArchive(t, imagetest.Standard())
 	capable := imagetest.File("bin/ping", "ping")
-	capable.PAXRecords = map[string]string{"SCHILY.xattr.security.capability": "x"}
+	capable.PAXRecords = map[string]string{"SCHILY.xattr.security.capability": "x", "SCHILY.xattr.user.mark": "y", "SCHILY.xattr.com.apple.provenance": "z"}
 	layer := []tar.Header{imagetest.File("bin/sh", "sh"), capable, imagetest.File("etc/hosts", "10.0.0.1 db"),
 		{Name: "etc/resolv.conf", Typeflag: tar.TypeSymlink, Linkname: "../run/systemd/resolve/stub-resolv.conf"}}
 	from := writeLayout(t, map[string]v1.Image{"latest": container(t, image.RISCV64, v1.Config{Cmd: []string{"sh"}, User: "1234:99", StopSignal: "SIGRTMIN+3", WorkingDir: "made/here",
@@ -295,6 +295,7 @@ func TestContainerConfig(t *testing.T) {
 	}
 	for _, c := range []struct{ command, want string }{
 		{"ea_list /bin/ping", `security.capability (1) = "x"`},
+		{"ea_list /bin/ping", `user.mark (1) = "y"`},
 		{"cat /.tandem/init", "kill -37 "},
 		{"cat /.tandem/run", "chown 1234 "},
 		{"cat /.tandem/run", "-c 1234:99 "},

@@ -79,7 +79,7 @@ var helpers = []string{"debianutils", "mawk"}
 
 const (
 	configureDir = "/.configure" // on the disk while it is configured
-	treeKind     = "tree1"       // changes with what is kept of a configured disk
+	treeKind     = "tree2"       // changes with what is kept of a configured disk
 	workSize     = 16 << 30      // of that disk, which is sparse
 	maxFile      = 2 << 30
 )
@@ -292,6 +292,7 @@ var dropped = []string{
 	configureDir, "/lost+found", "/run/*", "/tmp/*", "/var/tmp/*", "/var/log/dpkg.log", "/var/log/alternatives.log", "/var/log/bootstrap.log",
 	"/var/cache/ldconfig/aux-cache", "/var/cache/debconf/*-old", "/var/lib/dpkg/*-old", "/var/lib/dpkg/lock*", "/var/lib/dpkg/triggers/Lock",
 	"/etc/*-", "/etc/.pwd.lock", "/var/lib/dbus/machine-id", "/var/lib/systemd/random-seed", "/etc/ssh/ssh_host_*_key*",
+	"/etc/dropbear/dropbear_*_host_key*",
 	"/usr/sbin/policy-rc.d", "/etc/ssl/private/ssl-cert-snakeoil.key", "/etc/ssl/certs/ssl-cert-snakeoil.pem",
 }
 
@@ -354,6 +355,9 @@ func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time
 			return nil // a socket
 		}
 		if err == nil {
+			h.PAXRecords, err = xattrRecords(fs, f)
+		}
+		if err == nil {
 			err = t.WriteHeader(h)
 		}
 		if err == nil {
@@ -362,6 +366,16 @@ func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time
 		return errors.Join(err, ctx.Err())
 	})
 	return errors.Join(err, t.Close())
+}
+
+// xattrRecords returns a file's extended attributes, such as capabilities and ACLs, for its tar header.
+func xattrRecords(fs *ext4.Reader, f ext4.File) (map[string]string, error) {
+	list, err := fs.Xattrs(f)
+	records := map[string]string{}
+	for _, x := range list {
+		records[ext4.XattrRecord+x.Name] = string(x.Value)
+	}
+	return records, err
 }
 
 // scriptFor is the init of the VM in which the scripts run.

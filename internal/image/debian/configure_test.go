@@ -19,10 +19,13 @@ import (
 
 // scripted is an archive with a package whose scripts must run, and what they call.
 func scripted() []imagetest.Package {
+	capable := imagetest.File("./usr/bin/capable", "program")
+	capable.PAXRecords = map[string]string{ext4.XattrRecord + "security.capability": "raw"}
 	return append(imagetest.Standard(),
 		imagetest.Package{Name: "apt"},
 		imagetest.Package{Name: "bash", Fields: "Essential: yes\n", Files: []tar.Header{imagetest.File("./usr/bin/bash", "bash")}},
-		imagetest.Package{Name: "certificates", Files: []tar.Header{imagetest.Dir("./etc/certificates/"), imagetest.File("./etc/machine-id", "of the build\n"), imagetest.File("./etc/ssh/ssh_host_rsa_key", "secret")},
+		imagetest.Package{Name: "certificates", Files: []tar.Header{imagetest.Dir("./etc/certificates/"), imagetest.File("./etc/machine-id", "of the build\n"), imagetest.File("./etc/ssh/ssh_host_rsa_key", "secret"),
+			imagetest.File("./etc/dropbear/dropbear_rsa_host_key", "secret"), capable},
 			Control: map[string]string{"postinst": "#!/bin/sh\n", "preinst": "#!/bin/sh\n", "triggers": "interest-noawait fresh\ninterest /etc/certificates\nactivate fresh\n"}})
 }
 
@@ -75,6 +78,7 @@ func TestConfigure(t *testing.T) {
 			{"stat /etc/shadow", "Group:    42"},
 			{"stat /etc/machine-id", "Size: 0"},
 			{"cat /etc/apt/sources.list.d/debian.sources", "URIs: " + a.Mirror + "\nSuites: trixie\n"},
+			{"ea_list /usr/bin/capable", `security.capability (3) = "raw"`},
 			{"stat /usr/bin/dpkg2", "Links: 2"},
 			{"stat /bin", `Fast link dest: "usr/bin"`},
 		} {
@@ -82,7 +86,7 @@ func TestConfigure(t *testing.T) {
 				t.Errorf("%s: %q is missing from\n%s", c.command, c.want, out)
 			}
 		}
-		for _, name := range []string{"/.configure", "/usr/sbin/policy-rc.d", "/etc/ssh/ssh_host_rsa_key"} {
+		for _, name := range []string{"/.configure", "/usr/sbin/policy-rc.d", "/etc/ssh/ssh_host_rsa_key", "/etc/dropbear/dropbear_rsa_host_key"} {
 			if out := imagetest.Debugfs(t, i.Disk, "stat "+name); out != "" {
 				t.Errorf("%s is in the image", name)
 			}

@@ -8,6 +8,8 @@ import (
 	"path"
 	"slices"
 	"time"
+
+	"tandem/internal/image/tree"
 )
 
 // File is a name in a file system, as Walk tells of it.
@@ -79,6 +81,11 @@ func (r *Reader) file(name string, number uint32) (f File, err error) {
 		f.Rdev[0], f.Rdev[1] = n.device()
 	}
 	return f, err
+}
+
+// Xattrs returns the extended attributes of a file that Walk has found.
+func (r *Reader) Xattrs(f File) ([]tree.Xattr, error) {
+	return (&opened{r, f.Inode, f.inode}).Xattrs()
 }
 
 // Content returns the bytes of a regular file that Walk has found, of at most limit.
