@@ -25,7 +25,7 @@ import (
 // examples are those of commands that bring none along. Every command that people
 // see has some: TestExamples.
 var examples = map[string]string{
-	"tandem":            "  tandem demo\n  tandem image build web --packages redis-server\n  tandem run web --forward 127.0.0.1:6379:6379",
+	"tandem":            "  tandem demo\n  tandem image build web --packages nginx-light\n  tandem run web --forward 127.0.0.1:8080:80",
 	"tandem demo":       "  tandem demo\n  tandem demo --kill both --before 10s\n  tandem demo --again --format json",
 	"tandem replay":     "  tandem run web --record boot.log\n  tandem replay boot.log --console",
 	"tandem node":       "  tandem node\n  tandem node --memory 16G --metrics 127.0.0.1:9100 --api :7380",

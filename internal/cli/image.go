@@ -31,7 +31,7 @@ func imageCommand() *cobra.Command {
 			"store: $TANDEM_IMAGES if it is set, otherwise /var/lib/tandem/images for root and tandem/images in\n" +
 			"the user's data directory for other users. Wherever a command takes an IMAGE, a name without a slash\n" +
 			"is looked up in the image store, and anything with a slash is the path of a directory.",
-		Example: "  tandem image build web --packages redis-server\n  tandem image list\n  tandem image delete web",
+		Example: "  tandem image build web --packages nginx-light\n  tandem image list\n  tandem image delete web",
 	}
 	group(c)
 	c.AddCommand(imageBuildCommand(), imageImportCommand(), imagePullCommand(), imageCheckCommand(), imageListCommand(), imagePinCommand(), imageDeleteCommand(), imagePruneCommand())
@@ -176,7 +176,7 @@ func imageBuildCommand() *cobra.Command {
 		Example: "  tandem image build files --server --packages samba --ssh-key ~/.ssh/id_ed25519.pub\n" +
 			"  tandem image build home --compose compose.yaml\n" +
 			"  tandem image build shop --compose ssh://root@old/srv/shop --with-data\n" +
-			"  tandem image build web --packages redis-server,curl --size 2G\n" +
+			"  tandem image build web --packages nginx-light,curl --size 2G\n" +
 			"  tandem image build ./web --user ada --ssh-key ~/.ssh/id_ed25519.pub\n" +
 			"  tandem image build next --suite forky --hostname next\n" +
 			"  tandem image build risc --arch riscv64",

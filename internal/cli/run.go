@@ -34,7 +34,7 @@ func runCommand() *cobra.Command {
 			"guest powers off; otherwise it is the value that the guest wrote to the test device.\n\n" +
 			"The VM's MAC address is derived from --name or, without a name, from the image's directory. It stays\n" +
 			"the same between runs, and a copy of the directory counts as a different VM.",
-		Example: "  tandem run ./web --forward 127.0.0.1:6379:6379\n" +
+		Example: "  tandem run ./web --forward 127.0.0.1:8080:80\n" +
 			"  tandem run --kernel Image --initrd initrd --append console=ttyS0 --disk root.raw\n" +
 			"  tandem run --firmware uefi --disk debian.raw --memory 1G\n" +
 			"  tandem run --firmware fw_dynamic.bin --kernel u-boot.bin\n" +

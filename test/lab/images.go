@@ -3,10 +3,13 @@
 package lab
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -16,13 +19,13 @@ import (
 	"tandem/internal/image/debian"
 )
 
-// ImageDirs build the guests of the demo, each once, in the user's cache.
+// ImageDirs build the usual guests, with Redis, each once, in the user's cache.
 var ImageDirs = map[image.Arch]func() (string, error){
-	image.AMD64:   sync.OnceValues(func() (string, error) { return CachedImage(image.AMD64, "demo-amd64", "redis-server") }),
-	image.RISCV64: sync.OnceValues(func() (string, error) { return CachedImage(image.RISCV64, "demo", "redis-server") }),
+	image.AMD64:   sync.OnceValues(func() (string, error) { return CachedImage(image.AMD64, "redis-amd64", "redis-server") }),
+	image.RISCV64: sync.OnceValues(func() (string, error) { return CachedImage(image.RISCV64, "redis", "redis-server") }),
 }
 
-// CachedImage builds a guest in the user's cache, unless it is there.
+// CachedImage builds a guest in the user's cache, unless it is there. The Redis of a small guest serves the network.
 func CachedImage(arch image.Arch, name, packages string, flags ...string) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -34,12 +37,47 @@ func CachedImage(arch image.Arch, name, packages string, flags ...string) (strin
 		return "", err
 	}
 	defer lock.Close()
-	if img, err := image.Open(dir); err == nil && debian.Current(img) {
+	if img, err := image.Open(dir); err != nil || !debian.Current(img) {
+		cmd := exec.Command(os.Getenv("TANDEM"), append([]string{"image", "build", dir, "--replace", "--arch", string(arch), "--packages", packages}, flags...)...)
+		cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+		if err := cmd.Run(); err != nil {
+			return dir, err
+		}
+	}
+	if !strings.Contains(packages, "redis-server") || slices.Contains(flags, "--server") {
 		return dir, nil
 	}
-	cmd := exec.Command(os.Getenv("TANDEM"), append([]string{"image", "build", dir, "--arch", string(arch), "--packages", packages}, flags...)...)
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
-	return dir, cmd.Run()
+	return dir, ConfigureRedis(dir, openRedis)
+}
+
+// openRedis are the settings with which Redis serves the network without a password.
+const openRedis = "bind 0.0.0.0\nprotected-mode no\n"
+
+// OpenRedis is a line for a recipe's script, after which Redis serves the network from the next boot on.
+const OpenRedis = "printf '" + openRedis + "' >>" + debian.RedisConfigFile + "\n"
+
+// ConfigureRedis adds lines to the Redis configuration of the image in dir, unless it has them.
+func ConfigureRedis(dir, lines string) error {
+	img, err := image.Open(dir)
+	if err != nil {
+		return err
+	}
+	config, err := debian.RedisConfig(img)
+	if err != nil || strings.Contains(config, lines) {
+		return err
+	}
+	edited := filepath.Join(dir, "redis.conf")
+	defer os.Remove(edited)
+	if err := errors.Join(os.WriteFile(edited, []byte(config+lines), 0o644), os.Chmod(edited, 0o644)); err != nil {
+		return err
+	}
+	cmd := exec.Command("/sbin/debugfs", "-w", "-f", "-", img.Disk)
+	cmd.Stdin = strings.NewReader(fmt.Sprintf("cd /etc/redis\nrm redis.conf\nwrite %q redis.conf\n", edited))
+	out, err := cmd.CombinedOutput()
+	if now, _ := debian.RedisConfig(img); now != config+lines { // debugfs exits with 0 after most errors
+		return errors.Join(fmt.Errorf("configure Redis in %s: %s", dir, out), err)
+	}
+	return nil
 }
 
 // lockImage waits until no other test builds an image, in any process. Closing the file lets the next one in.

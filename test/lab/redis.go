@@ -44,22 +44,27 @@ type Redis struct {
 // Database connects to the VM's database, once it answers.
 func (l *Lab) Database() *Redis { l.T.Helper(); return l.DatabaseAt("127.0.0.1:6379") }
 
-func (l *Lab) DatabaseAt(addr string) *Redis {
+// DatabaseAt connects to a database once it answers, and first sends the commands of a login.
+func (l *Lab) DatabaseAt(addr string, login ...string) *Redis {
 	l.T.Helper()
 	var c *Redis
 	l.Until("the database", BootTime, func() bool {
-		c = Greet(l.Dial(addr))
+		conn, err := l.Dial(addr)
+		c = Greet(conn, err, login...)
 		return c != nil
 	})
 	return c
 }
 
-// Greet takes a new connection to a database; nil if that does not answer yet.
-func Greet(conn net.Conn, err error) *Redis {
+// Greet takes a new connection to a database, and sends the commands of a login; nil if the database does not answer yet.
+func Greet(conn net.Conn, err error, login ...string) *Redis {
 	if err != nil {
 		return nil
 	}
 	c := &Redis{conn, bufio.NewReader(conn)}
+	for _, line := range login {
+		_, _ = c.Ask(line) // PING shows whether it has worked
+	}
 	if s, err := c.Ask("PING"); err == nil && s == "+PONG" {
 		return c
 	}

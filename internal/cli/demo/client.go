@@ -27,10 +27,10 @@ type client struct {
 // answerTimeout is how long a write may take, failover included.
 const answerTimeout = 30 * time.Second
 
-func newClient(addr string) *client {
+func newClient(addr, password string) *client {
 	c := &client{}
 	c.db = redis.NewClient(&redis.Options{
-		Addr: addr, PoolSize: 1, MaxRetries: -1, Protocol: 2, DisableIdentity: true,
+		Addr: addr, Password: password, PoolSize: 1, MaxRetries: -1, Protocol: 2, DisableIdentity: true,
 		ReadTimeout: answerTimeout, WriteTimeout: answerTimeout, DialTimeout: 10 * time.Second,
 		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			c.dials.Add(1)
@@ -118,8 +118,8 @@ func (c *client) verify(ctx context.Context) (lost int, err error) {
 }
 
 // ping asks the database for a sign of life, on a connection of its own.
-func ping(ctx context.Context, addr string) bool {
-	db := redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1, Protocol: 2, DisableIdentity: true,
+func ping(ctx context.Context, addr, password string) bool {
+	db := redis.NewClient(&redis.Options{Addr: addr, Password: password, MaxRetries: -1, Protocol: 2, DisableIdentity: true,
 		DialTimeout: time.Second, ReadTimeout: 2 * time.Second})
 	defer db.Close()
 	return db.Ping(ctx).Err() == nil

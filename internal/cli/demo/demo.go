@@ -14,11 +14,13 @@ package demo
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -105,6 +107,8 @@ type story struct {
 	next  string            // its backup
 	peers map[string]string // the copies' own addresses
 
+	password string // of the database
+
 	killed time.Time
 	sum    Summary
 }
@@ -146,17 +150,38 @@ func (s *story) makeImage(ctx context.Context) error {
 		name += "-" + string(arch)
 	}
 	dir := filepath.Join(cache, "tandem", "images", name)
-	if s.image, err = image.Open(dir); err == nil && debian.Current(s.image) {
+	if s.image, err = image.Open(dir); err == nil && debian.Current(s.image) && s.readPassword() {
 		s.say("guest       %s (cached)", s.image)
 		return nil
 	}
 	s.say("guest       building the image from the Debian archive")
-	s.image, err = debian.Build(ctx, debian.Options{Dir: dir, Arch: arch, Packages: []string{"redis-server"}, Mirror: s.Mirror, Progress: s.Progress})
+	s.password = rand.Text()
+	build := func(offline bool) (*image.Image, error) {
+		return debian.Build(ctx, debian.Options{Dir: dir, Arch: arch, Packages: []string{"redis-server"}, Mirror: s.Mirror, Offline: offline,
+			Progress: s.Progress, RedisConfig: beforePassword + s.password + "\n"})
+	}
+	if err == nil { // the packages of an outdated image are usually still cached, and then no mirror is needed
+		s.image, err = build(true)
+	}
+	if err != nil {
+		s.image, err = build(false)
+	}
 	if err != nil {
 		return err
 	}
 	s.say("guest       %s", s.image)
 	return nil
+}
+
+// beforePassword begins the demo's settings for Redis. All users of the machine can reach its port, but can't read the image's disk.
+const beforePassword = "bind 0.0.0.0\nrequirepass "
+
+// readPassword takes the password from a cached image, and reports whether it has one.
+func (s *story) readPassword() bool {
+	config, _ := debian.RedisConfig(s.image) // an image that can't be read is built again
+	_, rest, found := strings.Cut(config, beforePassword)
+	s.password = strings.TrimSpace(rest)
+	return found
 }
 
 // startServices starts what stands for the world around the two hosts.
@@ -279,7 +304,7 @@ func (s *story) startPair(ctx context.Context) error {
 
 // waitForService waits for the database to answer.
 func (s *story) waitForService(ctx context.Context) error {
-	if err := s.until(ctx, bootTimeout, "the guest's database answers", func() bool { return ping(ctx, s.addr) }); err != nil {
+	if err := s.until(ctx, bootTimeout, "the guest's database answers", func() bool { return ping(ctx, s.addr, s.password) }); err != nil {
 		return err
 	}
 	st, _ := s.control(s.now).Status()
@@ -290,7 +315,7 @@ func (s *story) waitForService(ctx context.Context) error {
 
 // load drives the database, kills a replica and checks what was acknowledged.
 func (s *story) load(ctx context.Context) error {
-	c := newClient(s.addr)
+	c := newClient(s.addr, s.password)
 	defer c.close()
 	s.say("load        one client, one TCP connection, SET after SET")
 	before, _ := s.control(s.now).Status()

@@ -7,6 +7,7 @@ package engines
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strconv"
@@ -74,6 +75,9 @@ func Run(ctx context.Context, o Options) ([]Result, error) {
 	return results, nil
 }
 
+// password keeps the other users of this host out of the servers.
+var password = rand.Text()
+
 // serverArgs are those of a Redis server that keeps its files in dir.
 func serverArgs(port, dir string) []string {
 	return []string{"--port", port, "--dir", dir, "--appenddirname", port, "--save", "", "--appendfsync", "always"}
@@ -134,7 +138,7 @@ func boot(ctx context.Context, s *stage.Stage, ports []int) (primary *stage.Copy
 	defer sh.Close()
 	for _, port := range ports {
 		args := strings.Join(serverArgs(strconv.Itoa(port), "/var/lib/redis"), "' '")
-		if out, err := sh.Run(ctx, "redis-server --daemonize yes --protected-mode no '"+args+"'"); err != nil {
+		if out, err := sh.Run(ctx, "redis-server --daemonize yes --requirepass "+password+" '"+args+"'"); err != nil {
 			return nil, nil, fmt.Errorf("start Redis: %w: %s", err, out)
 		}
 		addrs = append(addrs, s.Addr(vmName, port))

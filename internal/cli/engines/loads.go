@@ -78,7 +78,7 @@ return 0`
 func measure(ctx context.Context, addrs []string, d time.Duration) (map[string]float64, error) {
 	var servers []*redis.Client
 	for _, addr := range addrs {
-		db := redis.NewClient(&redis.Options{Addr: addr, PoolSize: manyClients, MaxRetries: -1, Protocol: 2, DisableIdentity: true, ReadTimeout: time.Minute})
+		db := redis.NewClient(&redis.Options{Addr: addr, Password: password, PoolSize: manyClients, MaxRetries: -1, Protocol: 2, DisableIdentity: true, ReadTimeout: time.Minute})
 		defer db.Close()
 		if err := child.Until(ctx, time.Minute, "Redis answers", func() bool { return answers(ctx, db, addr) }); err != nil {
 			return nil, err

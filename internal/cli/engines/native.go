@@ -29,9 +29,13 @@ func measureNative(ctx context.Context, o Options, img *image.Image) (map[string
 	if err != nil {
 		return nil, err
 	}
+	config := filepath.Join(dir, "redis.conf") // everybody can read a command line
+	if err := os.WriteFile(config, []byte("requirepass "+password+"\n"), 0o600); err != nil {
+		return nil, err
+	}
 	for _, addr := range addrs {
 		host, port, _ := net.SplitHostPort(addr)
-		p, err := child.Start("redis", filepath.Join(dir, port+".log"), command[0], slices.Concat(command[1:], serverArgs(port, dir), []string{"--bind", host})...)
+		p, err := child.Start("redis", filepath.Join(dir, port+".log"), command[0], slices.Concat(command[1:], serverArgs(port, dir), []string{"--bind", host, "--include", config})...)
 		if err != nil {
 			return nil, err
 		}

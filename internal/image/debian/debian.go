@@ -72,6 +72,7 @@ type Options struct {
 	Server         bool   // ordinary Debian, which boots the kernel on its disk (server.go)
 	Addon          *Addon // of a server, or nil
 	TimeZone       string // of a server, such as Europe/Berlin; else the addon's, or UTC
+	RedisConfig    string // lines for the end of a small guest's RedisConfigFile
 
 	Hold    image.Hold // keeps the image that is there from being used; nil if the folder is the caller's own
 	Replace bool       // though a guest has written to its disk

@@ -66,6 +66,10 @@ func TestServices(t *testing.T) {
 		{"cat /etc/tandem/services/postgresql", "initdb"},
 		{"stat /etc/tandem/services/postgresql", "Mode:  0755"},
 		{"cat /etc/tandem/ready/postgresql", ":1538 "},
+		{"cat /etc/tandem/services/redis", " -- /etc/redis/redis.conf --daemonize no\n"},
+		{"cat /etc/redis/redis.conf", "bind 127.0.0.1\nappendonly yes\nappendfsync always\nhz 1\n"},
+		{"stat /etc/redis/redis.conf", "Mode:  0640"},
+		{"stat /etc/redis/redis.conf", "User:   101   Group:   101"},
 	} {
 		if out := imagetest.Debugfs(t, i.Disk, c.command); !strings.Contains(out, c.want) {
 			t.Errorf("%s: %q is missing from\n%s", c.command, c.want, out)

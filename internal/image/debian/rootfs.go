@@ -250,25 +250,12 @@ func (r *Rootfs) entry(e deb.Entry, body io.Reader) error {
 	return r.Plain(e, body)
 }
 
-// Plain makes what an entry says.
+// Plain makes what an entry says. Like Docker, it skips the extended attributes that ext4 can't hold, such as those of macOS.
 func (r *Rootfs) Plain(e deb.Entry, body io.Reader) error {
-	name := "/" + e.Name
-	a := ext4.Attr{Mode: uint16(e.Mode & 0o7777), UID: uint32(e.Uid), GID: uint32(e.Gid), Time: e.ModTime}
-	switch e.Typeflag {
-	case tar.TypeDir:
-		return r.Fs.Mkdir(name, a)
-	case tar.TypeSymlink:
-		return r.Fs.Symlink(name, e.Linkname, a)
-	case tar.TypeLink:
-		return r.Fs.Link(name, "/"+e.Linkname)
-	case tar.TypeChar:
-		return r.Fs.Mknod(name, ext4.Char, uint32(e.Devmajor), uint32(e.Devminor), a)
-	case tar.TypeBlock:
-		return r.Fs.Mknod(name, ext4.Block, uint32(e.Devmajor), uint32(e.Devminor), a)
-	case tar.TypeFifo:
-		return r.Fs.Mknod(name, ext4.FIFO, 0, 0, a)
+	if err := r.Fs.Extract(e.Header, body); !errors.Is(err, ext4.ErrXattr) {
+		return err
 	}
-	return r.Fs.Create(name, a, e.Size, body)
+	return nil
 }
 
 // finish adds what makes a guest of the packages.
@@ -287,6 +274,7 @@ func (r *Rootfs) personal(o *Options) error {
 		r.server(o)
 	} else {
 		r.init()
+		r.redis(o)
 	}
 	r.agent()
 	return r.Err

@@ -38,7 +38,7 @@ func (r *Rootfs) systemd(o *Options) {
 		// It replaces the package's unit, so that systemctl stops what runs, and nothing starts a second server.
 		file := s.unit + ".service"
 		r.link("/etc/systemd/system/tandem-"+s.name+".service", file)
-		r.File("/etc/systemd/system/"+file, 0o644, "[Unit]\nDescription="+s.name+" for others\nAfter=network.target\n\n"+
+		r.File("/etc/systemd/system/"+file, 0o644, "[Unit]\nDescription="+s.name+"\nAfter=network.target\n\n"+
 			"[Service]\nExecStart=/etc/tandem/services/"+s.name+"\nRestart=always\nRestartSec=1\n\n[Install]\nWantedBy=multi-user.target\n")
 		r.Enable(file, "/etc/systemd/system/"+file)
 	}

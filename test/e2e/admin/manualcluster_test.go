@@ -35,6 +35,7 @@ func newReadersCluster(t *testing.T) *readersCluster {
 	c.Run("install", "-D", c.Program, c.Path("bin", "tandem"))
 	c.Run("mkdir", "-p", c.Path("mnt", "nas", "tandem"), c.Path("a", "lib", "tandem", "images"))
 	c.Run("mv", lab.Guest(t), c.Path("a", "lib", "tandem", "images", "db"))
+	c.Must(lab.ConfigureRedis(c.Path("a", "lib", "tandem", "images", "db"), "requirepass "+tutorialPassword+"\n"))
 	c.IP("-n", c.NS(lab.World), "addr", "add", "10.0.0.254/24", "dev", "br0")
 	for i, host := range c.Members {
 		c.Run("mkdir", "-p", c.Path(host, "lib"), c.Path(host, "home"))

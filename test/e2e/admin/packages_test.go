@@ -102,8 +102,10 @@ func TestPackages(t *testing.T) {
 func (m *machines) follow(steps []step) (client *lab.Writer) {
 	m.T.Helper()
 	began, token := time.Now(), ""
+	var login []string
 	for _, s := range steps {
-		if strings.HasPrefix(s.line, "tandem ssh") {
+		if strings.Contains(s.line, "tandem ssh") {
+			login = []string{"AUTH " + tutorialPassword}
 			m.Until("the guest's boot", 10*time.Minute, func() bool { _, err := m.on(s.host, "sleep 5; tandem ssh db redis-cli ping"); return err == nil })
 		}
 		out := m.must(s.host, strings.NewReplacer("TOKEN", token, "_amd64", "_"+runtime.GOARCH).Replace(s.line))
@@ -111,7 +113,7 @@ func (m *machines) follow(steps []step) (client *lab.Writer) {
 		case strings.HasPrefix(s.line, "tandem cluster init"):
 			token = joinToken.FindString(out)
 		case strings.HasPrefix(s.line, "tandem ft status"):
-			database := m.DatabaseAt(guestAddress + ":6379")
+			database := m.DatabaseAt(guestAddress+":6379", login...)
 			m.T.Logf("the VM is protected and its database answers %.0f s after the tutorial's first command", time.Since(began).Seconds())
 			client = lab.StartCalm(database)
 		case s.line == "tandem list" && !strings.Contains(out, guestAddress):

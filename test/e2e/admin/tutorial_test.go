@@ -19,6 +19,9 @@ import (
 // step is what the tutorial has the reader type or paste on one host.
 type step struct{ host, line string }
 
+// tutorialPassword is what the tutorial writes instead of the reader's password for Redis.
+const tutorialPassword = "PASSWORD"
+
 // tutorialStep matches a command after a prompt such as "a,b# ".
 var tutorialStep = regexp.MustCompile("(?m)^(?:    )?([abc,]+)# (.*)$")
 

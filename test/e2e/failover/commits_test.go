@@ -26,7 +26,7 @@ import (
 )
 
 // databasesGuest has three databases that flush each commit.
-var databasesGuest = stage.Recipe{Name: "databases", Packages: []string{"postgresql", "redis-server", "sqlite3", "socat"}, Size: 2 << 30, Prepare: lab.UntilPostgres + `
+var databasesGuest = stage.Recipe{Name: "databases", Packages: []string{"postgresql", "redis-server", "sqlite3", "socat"}, Size: 2 << 30, Prepare: lab.OpenRedis + lab.UntilPostgres + `
 start-stop-daemon -S -c postgres -x /usr/bin/psql -- -v ON_ERROR_STOP=1 -c "
 	ALTER ROLE postgres PASSWORD 'tandem';
 	CREATE ROLE root SUPERUSER LOGIN;

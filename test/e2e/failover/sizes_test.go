@@ -22,7 +22,7 @@ import (
 
 // These trials use the sizes of real servers. They fail if a write is lost or a step never ends, and only report times.
 
-var loadedGuest = stage.Recipe{Name: "redis-fio", Packages: []string{"redis-server", "fio"}, Size: 512 << 20, Prepare: "true"}
+var loadedGuest = stage.Recipe{Name: "redis-fio", Packages: []string{"redis-server", "fio"}, Size: 512 << 20, Prepare: lab.OpenRedis}
 
 // newLargeServers is NewTwoServers with much memory and disk space.
 func newLargeServers(t *testing.T, network string) *lab.Lab {

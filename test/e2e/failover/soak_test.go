@@ -22,7 +22,7 @@ import (
 	"tandem/test/lab"
 )
 
-// durableRedis is the tutorial's command for Redis.
+// durableRedis is the tutorial's command for Redis, without its password.
 const durableRedis = "redis-cli config set bind 0.0.0.0 protected-mode no appendonly yes appendfsync always"
 
 // mixedLoad goes on in the guest until it is off: it compresses, writes a large file and
