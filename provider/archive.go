@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
@@ -77,7 +78,11 @@ func (r archiveResource) put(ctx context.Context, plan tfsdk.Plan, state *tfsdk.
 }
 
 func (r archiveResource) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
-	if err := r.client.RemoveArchive(ctx, valuesOf(ctx, req.State, &resp.Diagnostics).text("name")); !client.Missing(err) {
+	err := r.client.RemoveArchive(ctx, valuesOf(ctx, req.State, &resp.Diagnostics).text("name"))
+	if client.NeedsConfirmation.Is(err) {
+		err = fmt.Errorf("%w by applying the attribute key first", err)
+	}
+	if !client.Missing(err) {
 		report(&resp.Diagnostics, "Cannot remove the archive", err)
 	}
 }

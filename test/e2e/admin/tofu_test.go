@@ -151,9 +151,9 @@ output "key" {
 
 func (p *project) changeRunning() {
 	p.add(`labels = []`, `groups = ["plant"]`, `host = "b"`, `on_crash = "report"`, `hang_timeout = "1m"`, `service_port = 6379`, `host_mmu = false`)
-	p.edit("keep = 8", "keep = 9", `1 = { size = "1G" }`, "1 = { size = \"1536M\" }\n2 = { size = \"64M\", source = \"replicated,flush=one\" }")
+	p.edit("keep = 8", "keep = 3", `1 = { size = "1G" }`, "1 = { size = \"1536M\" }\n2 = { size = \"64M\", source = \"replicated,flush=one\" }")
 	v := p.apply("settings, the schedule, a larger and a new disk", inPlace)
-	p.check(v.Spec.Host == "b" && v.Spec.Service == 6379 && v.Schedule.Keep == 9 && v.Spec.Sizes[1] == 1536<<20 && v.Spec.Disks[2].Has("flush=one"), "the changes are made")
+	p.check(v.Spec.Host == "b" && v.Spec.Service == 6379 && v.Schedule.Keep == 3 && v.Spec.Sizes[1] == 1536<<20 && v.Spec.Disks[2].Has("flush=one"), "the changes are made")
 
 	third := "2 = { size = \"64M\", source = \"replicated,flush=one\" }"
 	p.edit(third, "# the third disk")
