@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/base/atomicfile"
+	"tandem/internal/services/filedisk"
 )
 
 // directory is a Bucket in a file system.
@@ -38,10 +39,20 @@ func (d directory) Put(ctx context.Context, name string, data []byte) error {
 	if _, err := os.Lstat(path); err == nil {
 		return os.NewSyscallError("write to "+d.root, unix.Access(filepath.Dir(path), unix.W_OK))
 	}
-	if err := cmp.Or(d.up.wait(ctx, len(data)), makeDirectory(filepath.Dir(path))); err != nil {
+	if err := cmp.Or(d.up.wait(ctx, len(data)), makeDirectory(filepath.Dir(path)), d.checkRoom(len(data))); err != nil {
 		return err
 	}
 	return atomicfile.Write(path, 0o600, data)
+}
+
+// checkRoom leaves the reserve of the file system alone, because that may be the host's own.
+func (d directory) checkRoom(bytes int) error {
+	root, err := os.Open(d.root)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return filedisk.CheckGrowth(root, uint64(bytes))
 }
 
 // makeDirectory is os.MkdirAll, and durable.
