@@ -47,6 +47,9 @@ func newRecording(path string, vm machine.Config, clock world.Clock) (*recording
 	if err != nil {
 		return nil, fmt.Errorf("--record %s: %w; name a file that can be written", path, host.Why(err))
 	}
+	if st, err := f.Stat(); err == nil && st.Mode().IsRegular() {
+		_ = f.Chmod(0o600) // a file that existed keeps its mode otherwise; some file systems have no modes
+	}
 	description, err := Describe(vm)
 	if err != nil {
 		return nil, err

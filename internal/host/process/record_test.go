@@ -148,3 +148,20 @@ func TestDescription(t *testing.T) {
 		t.Errorf("the window: %v", err)
 	}
 }
+
+// Other users can't read a recording, even if they could read the file that it replaces.
+func TestRecordingIsPrivate(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "log")
+	for _, file := range []string{"a new file", "a file that was public"} {
+		r, err := newRecording(path, machine.Config{}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if st, err := r.file.Stat(); err != nil || st.Mode().Perm() != 0o600 {
+			t.Errorf("%s: %v, %v", file, st.Mode(), err)
+		}
+		if err := errors.Join(r.file.Chmod(0o644), r.file.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
