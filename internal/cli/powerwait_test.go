@@ -72,3 +72,12 @@ func TestAwaitOff(t *testing.T) {
 		}
 	})
 }
+
+// Each command that waits for a start has the flag that the error of that wait names.
+func TestStartOffersNoWait(t *testing.T) {
+	for _, c := range visible(newRoot()) {
+		if c.Flags().Lookup("start") != nil && c.Flags().Lookup("no-wait") == nil {
+			t.Errorf("%s has --start, and no --no-wait", c.CommandPath())
+		}
+	}
+}

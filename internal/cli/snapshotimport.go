@@ -24,7 +24,7 @@ import (
 
 func importSnapshotCommand() *cobra.Command {
 	var q client.ImportRequest
-	var ft, verifyOnly bool
+	var ft, verifyOnly, leave bool
 	var disks []string
 	c := asking("import [FILE]", "Store an exported snapshot, and create its VM if that does not exist", 0, 1, "a file, or none for standard input",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
@@ -49,11 +49,11 @@ func importSnapshotCommand() *cobra.Command {
 				fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %s\n", text)
 			}
 			if done.Created {
-				if err := task.waitUnless(ctx, false, nil); err != nil {
+				if err := task.waitUnless(ctx, leave, nil); err != nil {
 					return err
 				}
 			}
-			if done.Created && q.Start {
+			if done.Created && q.Start && !leave {
 				if err := awaitRunning(ctx, c.ErrOrStderr(), a.client(), done.VM, 0); err != nil {
 					return err
 				}
@@ -73,6 +73,7 @@ func importSnapshotCommand() *cobra.Command {
 	f.StringArrayVar(&q.Networks, "network", nil, "network of the new VM, as for tandem create; may be repeated; default: none under another name, else those it had")
 	f.BoolVar(&ft, "ft", false, "protect the new VM with a backup; default: the setting it had")
 	f.BoolVar(&q.Start, "start", false, "start the new VM once its disks are filled")
+	f.BoolVar(&leave, "no-wait", false, "return once the stream is stored, without waiting for the new VM's disks or its start")
 	f.BoolVar(&verifyOnly, "verify", false, "only check that the stream is complete and undamaged; needs no cluster")
 	return c
 }
