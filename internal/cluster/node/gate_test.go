@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/node/diskuse"
@@ -166,4 +167,40 @@ func TestNamesakeInheritsNoSnapshots(t *testing.T) {
 		t.Errorf("all snapshots are %v, %v", all, err)
 	}
 	d.must(d.DeleteSnapshot(client.Confirmed(ctx), "db", name))
+}
+
+// A change of a schedule keeps its time of day, also while a snapshot is overdue because the VM is off.
+func TestScheduleKeepsItsTime(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.must(d.Create(ctx, client.CreateRequest{Name: "db", Spec: client.Spec{Kernel: "/kernel", CPUs: 1, Memory: 64 << 20}}))
+	for _, in := range []time.Duration{5 * time.Hour, -5 * time.Hour} {
+		first := time.Now().Add(in).Truncate(time.Minute)
+		d.must(d.Schedule(ctx, "db", client.ScheduleRequest{Every: 86400, Keep: 7, First: &first}))
+		d.must(d.Schedule(ctx, "db", client.ScheduleRequest{Every: 86400, Keep: 9}))
+		v, err := d.VM(ctx, "db")
+		if d.must(err); !v.Schedule.Next.Equal(first) {
+			t.Errorf("the snapshot of %v is now due at %v", first, v.Schedule.Next)
+		}
+	}
+}
+
+// A change with two risks names both, because one yes accepts both.
+func TestChangeNamesAllRisks(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.must(d.Create(ctx, client.CreateRequest{Name: "db", Spec: client.Spec{Kernel: "/kernel", CPUs: 1, Memory: 256 << 20}}))
+	c := connect(t, d.state)
+	s, err := c.Load(ctx)
+	d.must(err)
+	v, _ := s.VM("db")
+	v.Made, v.Spec.Archive = v.Made.AddDate(0, -1, 0), "offsite"
+	d.must(c.SaveVM(ctx, s, v))
+	less := client.Changes{"archive": []byte(`"none"`), "archive_keep": []byte(`"1h"`)}
+	for _, q := range []client.VMChange{{Settings: less}, {Settings: less, Memory: new(int64(8 << 20))}} {
+		why, _ := client.Unconfirmed(d.ChangeVM(ctx, "db", q))
+		if !strings.Contains(why, "one moment a day") || strings.Contains(why, "unlikely to boot") != (q.Memory != nil) {
+			t.Errorf("the question is %q", why)
+		}
+	}
 }

@@ -71,8 +71,8 @@ func (sc *Scheduler) Set(ctx context.Context, name string, q client.ScheduleRequ
 	var lost []string
 	if old := s.Schedule(v); old != nil {
 		next.Taken, lost = old.Taken, lossOfChange(v.Name, *old, next, time.Now())
-		if ahead := old.Next.Sub(next.Next); q.First == nil && ahead > 0 { // It keeps its time of day, also with a shorter interval.
-			next.Next = old.Next.Add(-ahead.Truncate(time.Duration(q.Every) * time.Second))
+		if ahead := old.Next.Sub(next.Next); q.First == nil { // It keeps its time of day, also with a shorter interval, or if it is overdue.
+			next.Next = old.Next.Add(-max(ahead, 0).Truncate(time.Duration(q.Every) * time.Second))
 		}
 	}
 	if err := api.Gate(ctx, lost...); err != nil {

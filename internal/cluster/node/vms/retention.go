@@ -3,7 +3,9 @@
 package vms
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"tandem/client"
@@ -11,19 +13,20 @@ import (
 )
 
 // lossOfHistory says what an archive would delete because a VM's periods have been shortened. The archive is not read, so the
-// history counts as being as old as the VM.
+// history counts as being as old as the VM. A VM whose archive was switched off may return to it.
 func lossOfHistory(v client.VM, was client.Spec, now time.Time) (lost []string) {
 	old, next := vmspec.ArchivingOf(was), vmspec.ArchivingOf(v.Spec)
-	if old.Name == "" {
+	if was.Archive == "" {
 		return nil
 	}
+	archive := strings.TrimSpace("the archive " + cmp.Or(old.Name, next.Name))
 	before := func(period time.Duration) string { return now.Add(-period).UTC().Format("2006-01-02 15:04 UTC") }
 	longest, age := max(next.Keep, next.Daily), now.Sub(v.Made)
 	if longest < max(old.Keep, old.Daily) && longest < age {
-		lost = append(lost, fmt.Sprintf("the archive %s would delete all history of %s from before %s", old.Name, v.Name, before(longest)))
+		lost = append(lost, fmt.Sprintf("%s would delete all history of %s from before %s", archive, v.Name, before(longest)))
 	}
 	if next.Keep < min(old.Keep, longest, age) {
-		lost = append(lost, fmt.Sprintf("the archive %s would keep only one moment a day of %s from before %s", old.Name, v.Name, before(next.Keep)))
+		lost = append(lost, fmt.Sprintf("%s would keep only one moment a day of %s from before %s", archive, v.Name, before(next.Keep)))
 	}
 	return lost
 }

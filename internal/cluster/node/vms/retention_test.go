@@ -33,3 +33,21 @@ func TestLossOfHistory(t *testing.T) {
 		}
 	}
 }
+
+// A VM that returns to an archive may still have its history there. One that never had an archive has none to lose.
+func TestLossOfHistoryAfterPause(t *testing.T) {
+	now := time.Now()
+	for name, c := range map[string]struct {
+		was, next client.Spec
+		loses     bool
+	}{
+		"the first archive":     {client.Spec{}, client.Spec{Archive: "x", ArchiveKeep: "1h"}, false},
+		"the same periods":      {client.Spec{Archive: "none"}, client.Spec{Archive: "x"}, false},
+		"back with less":        {client.Spec{Archive: "none"}, client.Spec{Archive: "x", ArchiveKeep: "1h"}, true},
+		"less during the pause": {client.Spec{Archive: "none"}, client.Spec{Archive: "none", ArchiveKeep: "1h"}, true},
+	} {
+		if lost := lossOfHistory(client.VM{Made: now.AddDate(0, -1, 0), Spec: c.next}, c.was, now); len(lost) > 0 != c.loses {
+			t.Errorf("%s: %q", name, lost)
+		}
+	}
+}

@@ -202,7 +202,11 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 	}
 	resized := q.CPUs != nil || q.Memory != nil
 	if resized || len(q.Settings) > 0 {
-		if err := ed.changeSpec(ctx, s, &v, q); err != nil {
+		err := ed.changeSpec(ctx, s, &v, q)
+		if why, asks := client.Unconfirmed(err); asks { // The same yes would accept a loss of history.
+			err = client.AskForConfirmation("%s", strings.Join(append([]string{why}, lossOfHistory(v, was, time.Now())...), "; "))
+		}
+		if err != nil {
 			return client.VM{}, err
 		}
 	}
