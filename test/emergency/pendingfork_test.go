@@ -41,7 +41,7 @@ func TestPendingForkOutlivesFault(t *testing.T) {
 func TestDeadTellsItsFailure(t *testing.T) {
 	simulate(t, plain(false), func(w *world) {
 		w.play("off a; 30s; busy b")
-		w.must(os.MkdirAll(w.Machine("b").StatePath(local.EtcdDir, "fork.json", "obstacle"), 0o700)) // as if the drive were full
+		w.must(os.MkdirAll(w.Machine("b").StatePath(local.ForkFile, "obstacle"), 0o700)) // as if the drive were full
 		w.mayExit.Store(true)
 		w.play("refused dead b a: fork.json")
 	})

@@ -107,7 +107,7 @@ func (w *world) command(verb, rest string) error {
 		case "dead", "dead-unsure":
 			var answer client.Continued
 			if answer, err = api.Continue(ctx, client.ContinueRequest{Off: strings.Fields(rest), AcceptRisk: verb == "dead"}); err == nil && answer.Quorum {
-				err = api.ChangeNode(ctx, host, client.NodeChange{Dead: new(true)})
+				err = api.ChangeNode(ctx, host, client.NodeChange{Dead: new(true), AcceptRisk: verb == "dead"})
 			}
 		case "confirm": // that the server and any witness are off, as tandem cluster dead --yes does
 			off := []string{host}

@@ -32,7 +32,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, keep int) *fixture {
 	t.Helper()
-	f := &fixture{tokens: map[string]client.Token{}, hub: NewHub(keep)}
+	f := &fixture{tokens: map[string]client.Token{}, hub: NewHub(keep, nil)}
 	ok := func(r *http.Request) (any, error) { return map[string]string{"who": Who(r.Context()).String()}, nil }
 	echo := func(w http.ResponseWriter, r *http.Request) {
 		s, err := Socket(w, r)
@@ -341,7 +341,7 @@ func TestStream(t *testing.T) {
 // However slow a reader is, the hub keeps no more than its ring, and the reader gets a
 // reset; there are no more readers than may be.
 func TestSlowReader(t *testing.T) {
-	h := NewHub(8)
+	h := NewHub(8, nil)
 	place := h.resume("")
 	h.take(&place)
 	for i := range 100 {

@@ -24,8 +24,7 @@ import (
 // A tick is worth its newest value only: it has no number, and one that comes before the
 // last was read replaces it.
 type Hub struct {
-	// Filter is set before anybody reads. Without it, a token that is limited to some VMs gets no messages.
-	Filter Filter
+	filter Filter // without it, a token that is limited to some VMs gets no messages
 
 	boot  string
 	keep  int
@@ -56,8 +55,8 @@ const (
 )
 
 // NewHub returns a Hub that keeps some messages.
-func NewHub(keep int) *Hub {
-	return &Hub{boot: strings.ToLower(rand.Text()[:12]), keep: keep, stuck: stuckTime, next: 1, changed: make(chan struct{})}
+func NewHub(keep int, filter Filter) *Hub {
+	return &Hub{boot: strings.ToLower(rand.Text()[:12]), keep: keep, filter: filter, stuck: stuckTime, next: 1, changed: make(chan struct{})}
 }
 
 // Publish tells everybody, in order.
@@ -172,10 +171,10 @@ func (h *Hub) visible(s client.Scope, m message) []byte {
 	switch {
 	case !s.Limited():
 		return m.data
-	case h.Filter == nil:
+	case h.filter == nil:
 		return nil
 	}
-	return h.Filter(s, m.kind, m.data)
+	return h.filter(s, m.kind, m.data)
 }
 
 // Serve writes the stream until the reader leaves, may not read any more, or takes too

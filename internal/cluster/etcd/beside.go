@@ -3,6 +3,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 
@@ -60,7 +61,7 @@ func (c *Client) SaveArchive(ctx context.Context, s *registry.Snapshot, name str
 
 // AddFork records that a VM continues from data that may not be its newest. The caller sets only the fields of fork that describe that data.
 func (c *Client) AddFork(ctx context.Context, s *registry.Snapshot, v client.VM, fork registry.Fork) error {
-	fork.ID, fork.Epoch, fork.Servers = rand.Text(), s.Claims[v.Name].Epoch, s.Servers()
+	fork.ID, fork.Epoch, fork.Servers = rand.Text(), cmp.Or(fork.Epoch, s.Claims[v.Name].Epoch), s.Servers()
 	return saveBeside(ctx, c, s, s.Forks, "forks/", v.Name, s.WithFork(v, fork))
 }
 

@@ -36,7 +36,7 @@ func ofSnapshot[R any](do func(ctx context.Context, vm, snapshot string) (R, err
 func (n *Node) backUp(ctx context.Context, query url.Values) (client.Backup, error) {
 	b, err := n.creator.Backup(ctx, seal.PublicKey(query.Get("seal_to")))
 	if err == nil {
-		b.Origins = n.member.OriginsOf(n.records.Newest())
+		b.Origins = n.forks.OriginsOf(n.records.Newest())
 		b.Outages, err = n.outages.BackUp(ctx, b.VMs)
 	}
 	return b, err
@@ -54,7 +54,7 @@ func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (cl
 		if err := api.Gate(ctx); err != nil { // a dry run ends here
 			return client.VM{}, err
 		}
-		if err := n.member.TakeOverRecords(ctx, name); err != nil {
+		if err := n.forks.TakeOverRecords(ctx, name); err != nil {
 			return client.VM{}, err
 		}
 	}

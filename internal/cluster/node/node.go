@@ -55,6 +55,7 @@ import (
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/node/access"
 	"tandem/internal/cluster/node/addresses"
+	"tandem/internal/cluster/node/advice"
 	"tandem/internal/cluster/node/archives"
 	"tandem/internal/cluster/node/auditing"
 	"tandem/internal/cluster/node/bootfiles"
@@ -62,6 +63,7 @@ import (
 	"tandem/internal/cluster/node/entrance"
 	"tandem/internal/cluster/node/evidence"
 	"tandem/internal/cluster/node/fencing"
+	"tandem/internal/cluster/node/forks"
 	"tandem/internal/cluster/node/hardware"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/hosts"
@@ -107,6 +109,7 @@ type Node struct {
 	admitter  *member.Admitter
 	rotation  *member.Rotation
 	member    *member.Member
+	forks     *forks.Controller
 	catalog   *snapshots.Catalog
 	transfer  *snapshots.Transfer
 	scheduler *snapshots.Scheduler
@@ -139,7 +142,7 @@ type Node struct {
 	restart context.CancelFunc // ends this run; set by Serve
 }
 
-// New returns a Node and makes its folders. A part gets the earlier parts as arguments, and the later ones as functions in its fields.
+// New returns a Node and makes its folders. A part gets only earlier parts, and is complete when it is made.
 func New(opt local.Options) (*Node, error) {
 	lh, err := local.NewHost(opt)
 	if err != nil {
@@ -147,67 +150,55 @@ func New(opt local.Options) (*Node, error) {
 	}
 	rc := records.NewRecords(lh)
 	ps := peers.NewPeers(lh, rc)
-	n := &Node{local: lh, records: rc, peers: ps, hub: api.NewHub(samples.KeptMessages)}
-	n.hub.Filter = access.NarrowMessage
+	n := &Node{local: lh, records: rc, peers: ps, hub: api.NewHub(samples.KeptMessages, access.NarrowMessage)}
 	n.announcer = presence.NewAnnouncer(rc)
 	n.tasks = tasks.NewRunner(lh, rc, ps)
 	n.health = health.NewMonitor(lh, rc)
-	n.cache = bootfiles.NewCache(lh, rc, ps)
-	n.cache.Tasks = n.tasks
+	n.cache = bootfiles.NewCache(lh, rc, ps, n.tasks)
 	n.finder = bootfiles.NewFinder(lh, rc, ps, n.cache)
 	n.table = processes.NewTable(lh, rc, n.cache, n.health)
 	n.entrance = entrance.New(lh, rc, ps, n.health, n.table)
 	n.evidence = evidence.NewCollector(lh, rc, n.health, n.table)
-	n.executor = processes.NewExecutor(lh, rc, n.cache, n.health, n.table)
-	n.planner = planner.NewPlanner(lh, rc)
-	n.planner.GuestIsUp = func(vm string, epoch uint64) bool {
-		i, _ := n.health.VM(vm)
-		return i.Epoch == epoch && n.health.GuestIsUp(vm)
-	}
+	n.planner = planner.NewPlanner(lh, rc, n.health)
 	n.mover = planner.NewMover(n.planner, n.tasks)
 	ring := keyring.New(lh)
 	n.keys = member.NewKeys(lh, rc, ps, ring)
 	n.admitter = member.NewAdmitter(lh, rc, ps, n.keys, ring, n.servePeers)
 	n.rotation = member.NewRotation(lh, rc, ps, n.keys, n.table, ring)
-	n.member = member.NewMember(member.Parts{Local: lh, Records: rc, Peers: ps, Keys: n.keys, Admitter: n.admitter, Rotation: n.rotation, Table: n.table, Health: n.health, Keyring: ring,
-		OnEvent: func(vm string, e client.Event) { n.hub.Publish("event", client.VMEvent{VM: vm, Event: e}) }})
-	n.reporter = status.NewReporter(rc, n.planner, n.table, n.health, n.hub)
+	advisor := advice.Advisor{Local: lh, Records: rc, Keyring: ring, Table: n.table, Health: n.health}
+	n.reporter = status.NewReporter(rc, n.planner, n.table, n.health, n.hub, advisor)
 	n.outages = report.NewRecorder(report.Parts{Local: lh, Records: rc, Peers: ps, Health: n.health, Table: n.table, Evidence: n.evidence})
-	rc.Recorded = n.outages.NoteEvent
 	n.sampler = samples.NewSampler(lh, rc, ps, n.table, n.health, n.hub, n.outages)
 	n.relay = relay.NewRelay(lh, rc, ps, n.table, n.reporter)
 	n.catalog = snapshots.NewCatalog(lh, rc, ps, n.table, n.relay)
 	n.transfer = snapshots.NewTransfer(lh, rc, ps, n.cache, n.finder, n.catalog, n.tasks)
 	n.storage = disks.NewStorage(lh, rc, ps, n.table, n.transfer, n.tasks)
-	n.member.HasDisksAhead, n.member.MarkForeign = n.storage.IsAhead, n.storage.MarkForeign
+	n.member = member.NewMember(member.Parts{Local: lh, Records: rc, Peers: ps, Keys: n.keys, Admitter: n.admitter, Rotation: n.rotation, Table: n.table, Health: n.health, Keyring: ring,
+		Storage: n.storage, OnEvent: func(vm string, e client.Event) { n.hub.Publish("event", client.VMEvent{VM: vm, Event: e}) }})
+	n.forks = forks.NewController(forks.Parts{Local: lh, Records: rc, Keyring: ring, Member: n.member, Table: n.table, Health: n.health, Storage: n.storage})
 	n.filler = disks.NewFiller(disks.Parts{Local: lh, Records: rc, Peers: ps, Finder: n.finder, Table: n.table, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Storage: n.storage, Tasks: n.tasks})
 	n.scheduler = snapshots.NewScheduler(lh, rc, n.catalog, n.filler.TakeScheduled)
 	n.changer = hardware.NewChanger(lh, rc, n.relay, n.filler.Prepare)
 	n.drives = disks.NewDrives(rc, n.relay, n.filler, n.changer)
-	n.drives.BranchOff = n.member.BranchOff
 	n.verifier = disks.NewVerifier(lh, rc, n.table, n.relay, n.tasks)
 	forVMs := vms.Parts{Local: lh, Records: rc, Cache: n.cache, Finder: n.finder, Reporter: n.reporter, Sampler: n.sampler, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Scheduler: n.scheduler, Filler: n.filler, Changer: n.changer, Room: n.tasks.Room}
 	n.creator, n.editor = vms.NewCreator(forVMs), vms.NewEditor(forVMs)
-	n.member.BackupOf = vms.BackupOf
 	n.archives, n.shipper = archives.NewCatalog(rc), archives.NewShipper(lh, rc, n.table, n.transfer)
 	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
 		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay})
-	n.hosts = hosts.NewHosts(rc, ps, n.member, n.rotation, n.catalog, n.tasks)
-	n.rescuer = &rescue.Rescuer{Local: lh, Records: rc, Member: n.member, Hosts: n.hosts, Storage: n.storage, Drives: n.drives, Table: n.table, Health: n.health}
-	n.reporter.Advise = n.rescuer.Advise
+	n.hosts = hosts.NewHosts(rc, ps, n.forks, n.rotation, n.catalog, n.tasks)
+	n.rescuer = &rescue.Rescuer{Advisor: advisor, Forks: n.forks, Hosts: n.hosts, Storage: n.storage, Drives: n.drives}
 	n.fences = fencing.NewDevices(lh, rc, ps, n.tasks)
-	n.ties = ties.NewController(ties.Parts{Local: lh, Records: rc, Peers: ps, Table: n.table, Health: n.health, Devices: n.fences, ContinueWithout: n.member.ContinueWithout,
-		SurvivingClaims: n.member.SurvivingClaims})
-	n.rescuer.IsLeftBehind = n.ties.IsLeftBehind
-	n.table.PrepareHandover, n.table.IsFencing = n.ties.PrepareHandover, n.ties.IsFencing
+	n.ties = ties.NewController(ties.Parts{Local: lh, Records: rc, Peers: ps, Table: n.table, Health: n.health, Devices: n.fences, Forks: n.forks})
+	n.executor = processes.NewExecutor(lh, rc, n.cache, n.health, n.table, n.ties)
 	n.addresses = addresses.NewController(lh, rc, n.table)
 	n.agents = &addresses.Agents{Records: rc, Peers: ps, Controller: n.addresses}
 	n.gate = access.NewGate(lh, rc, ps)
 	n.trail = auditing.NewTrail(lh, rc, ps)
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
-	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay, n.tasks)
+	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay, n.tasks, n.ties)
 	return n, nil
 }
 
@@ -233,6 +224,9 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	n.records.SetSettings(set)
 	if err := n.member.Load(); err != nil {
+		return err
+	}
+	if err := n.forks.Load(ctx); err != nil {
 		return err
 	}
 	if !n.local.Witness {
@@ -278,7 +272,7 @@ func (n *Node) Run(ctx context.Context) error {
 	defer n.member.Close()
 	entered := make(chan error, 1)
 	if set != nil { // a member waits for the others, and the daemon answers meanwhile
-		n.local.Go(func() { entered <- n.member.Rejoin(ctx, set) })
+		n.local.Go(func() { entered <- n.member.Rejoin(ctx, set, n.forks) })
 	} else {
 		n.local.Log.Info("this host is not in a cluster yet: run tandem cluster init or tandem cluster join")
 	}
@@ -309,7 +303,7 @@ func (n *Node) supervise(ctx context.Context, all *controllers, entered chan err
 		case err != nil:
 			return err
 		case left:
-			n.local.Go(func() { entered <- n.member.Rejoin(ctx, n.records.Settings()) })
+			n.local.Go(func() { entered <- n.member.Rejoin(ctx, n.records.Settings(), n.forks) })
 		}
 	}
 }

@@ -93,7 +93,7 @@ func (cs *controllers) act(ctx context.Context, c *etcd.Client, s *registry.Snap
 	cs.table.Exclusively(func() {
 		for _, a := range d.Actions {
 			boots := a.Kind == cluster.StartPrimary || a.Kind == cluster.ColdRestart
-			if a.By != cs.records.Self() || boots && !cs.member.MayStart(a.VM) {
+			if a.By != cs.records.Self() || boots && !cs.forks.MayStart(a.VM) {
 				continue
 			}
 			if !cs.cache.WaitsForBootFiles(ctx, s, a) {

@@ -45,7 +45,7 @@ type object = map[string]any
 
 func newFake(t *testing.T) *fake {
 	t.Helper()
-	f := &fake{hub: api.NewHub(100), tokens: map[client.Role]string{}, known: map[string]client.Token{}, began: time.Now()}
+	f := &fake{hub: api.NewHub(100, nil), tokens: map[client.Role]string{}, known: map[string]client.Token{}, began: time.Now()}
 	for r := client.View; r <= client.Admin; r++ {
 		text, k := api.NewToken("alice-"+r.String(), r, time.Now(), time.Hour)
 		f.tokens[r], f.known[k.ID] = text, k

@@ -91,7 +91,7 @@ func newRewindBed(t *testing.T) *rewindBed {
 func (b *rewindBed) wire(h *taskstest.Host) func(context.Context, *etcd.Client, *registry.Snapshot) {
 	lh, rc := h.Local, h.Records
 	table, ps := processes.NewTable(lh, rc, nil, nil), peers.NewPeers(lh, rc)
-	cache, catalog := bootfiles.NewCache(lh, rc, ps), snapshots.NewCatalog(lh, rc, ps, table, nil)
+	cache, catalog := bootfiles.NewCache(lh, rc, ps, nil), snapshots.NewCatalog(lh, rc, ps, table, nil)
 	finder := bootfiles.NewFinder(lh, rc, ps, cache)
 	transfer, storage := snapshots.NewTransfer(lh, rc, ps, cache, finder, catalog, h.Runner), disks.NewStorage(lh, rc, ps, table, nil, h.Runner)
 	filler := disks.NewFiller(disks.Parts{Local: lh, Records: rc, Table: table, Catalog: catalog, Storage: storage, Tasks: h.Runner,

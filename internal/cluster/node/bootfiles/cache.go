@@ -45,8 +45,7 @@ type Cache struct {
 	local   *local.Host
 	records *records.Records
 	peers   *peers.Peers
-	// Tasks lists the copies that take long. It may be nil.
-	Tasks *tasks.Runner
+	tasks   *tasks.Runner // lists the copies that take long; it may be nil
 
 	mu      sync.Mutex
 	fetches map[client.Pins]*fetch
@@ -56,8 +55,8 @@ type Cache struct {
 }
 
 // NewCache connects a Cache to the parts that it uses.
-func NewCache(lh *local.Host, rc *records.Records, ps *peers.Peers) *Cache {
-	return &Cache{local: lh, records: rc, peers: ps, fetches: map[client.Pins]*fetch{}}
+func NewCache(lh *local.Host, rc *records.Records, ps *peers.Peers, rn *tasks.Runner) *Cache {
+	return &Cache{local: lh, records: rc, peers: ps, tasks: rn, fetches: map[client.Pins]*fetch{}}
 }
 
 // fetch is the state of the files of one set of pins.
@@ -139,13 +138,13 @@ func (bc *Cache) fetchFiles(ctx context.Context, spec client.Spec, peers []clien
 		verified, err = bc.CacheBootFiles(spec, func(sum string, put func(io.Reader) error) error { return bc.Download(ctx, peers, sum, put) })
 		return err
 	}
-	if bc.Tasks == nil {
+	if bc.tasks == nil {
 		err = do(ctx, nil)
 		return verified, err
 	}
 	what := cmp.Or(spec.Image, spec.Kernel, spec.CDROM, "the boot files")
 	q := tasks.Request{Kind: client.TaskFileCopy, Text: "copy " + what + " to " + bc.records.Self() + ", and check it"}
-	err = bc.Tasks.Attend(api.WithGrant(ctx, api.Grant{}), q, do)
+	err = bc.tasks.Attend(api.WithGrant(ctx, api.Grant{}), q, do)
 	return verified, err
 }
 

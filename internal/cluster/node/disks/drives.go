@@ -23,8 +23,6 @@ import (
 
 // Drives attaches, detaches, resizes and moves a VM's disks.
 type Drives struct {
-	BranchOff func(context.Context) error // see member.Member.BranchOff
-
 	records *records.Records
 	relay   *relay.Relay
 	filler  *Filler

@@ -108,8 +108,8 @@ func (sg *Storage) awaitReport(ctx context.Context, vm string) {
 	})
 }
 
-// StartStale starts a VM from a host's stale copies, or says what that would lose.
-func (dr *Drives) StartStale(ctx context.Context, name string, q client.StaleStartRequest) (client.StaleStart, error) {
+// StartStale starts a VM from a host's stale copies, or says what that would lose. It first calls branchOff if the copies are newer than the records.
+func (dr *Drives) StartStale(ctx context.Context, name string, q client.StaleStartRequest, branchOff func(context.Context) error) (client.StaleStart, error) {
 	c, s, v, err := dr.records.LoadVM(ctx, name)
 	if err != nil {
 		return client.StaleStart{}, err
@@ -122,7 +122,7 @@ func (dr *Drives) StartStale(ctx context.Context, name string, q client.StaleSta
 		return client.StaleStart{}, api.Failf(http.StatusConflict, "%s. Add --yes to accept that", loss)
 	}
 	if marked := s.Storage[q.Host].VMs[v.Name].LastClaims(); len(marked) > 0 && marked[0].Epoch > s.Claims[v.Name].Epoch {
-		if err := dr.BranchOff(ctx); err != nil { // the disks are newer than the records
+		if err := branchOff(ctx); err != nil {
 			return client.StaleStart{}, err
 		}
 	}

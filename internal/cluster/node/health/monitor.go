@@ -47,10 +47,11 @@ type Monitor struct {
 	read atomic.Pointer[time.Time]     // when this host last read etcd
 	own  atomic.Pointer[Own]
 
-	order  atomic.Pointer[registry.FenceOrder]
-	lossy  atomic.Pointer[map[string]bool] // see registry.Report
-	narrow atomic.Pointer[map[string]bool]
-	wired  atomic.Pointer[map[netip.Addr]wiring.State]
+	order   atomic.Pointer[registry.FenceOrder]
+	fencing atomic.Bool
+	lossy   atomic.Pointer[map[string]bool] // see registry.Report
+	narrow  atomic.Pointer[map[string]bool]
+	wired   atomic.Pointer[map[netip.Addr]wiring.State]
 }
 
 // NewMonitor connects a Monitor to the parts that it uses.

@@ -54,3 +54,19 @@ func (hm *Monitor) SetFenceOrder(o registry.FenceOrder) { hm.order.Store(&o) }
 func (hm *Monitor) FenceOrder() registry.FenceOrder {
 	return *cmp.Or(hm.order.Load(), &registry.FenceOrder{})
 }
+
+// SetFencing notes whether an order to switch the other server off is under way.
+func (hm *Monitor) SetFencing(is bool) { hm.fencing.Store(is) }
+
+// IsFencing returns what SetFencing has noted.
+func (hm *Monitor) IsFencing() bool { return hm.fencing.Load() }
+
+// SeenOnLAN returns those of the given machines that answer test frames, or that may be running a guest which answers.
+func (hm *Monitor) SeenOnLAN(machines []string) []string {
+	running, s := hm.StillRunning(machines), hm.records.Last()
+	partner, _ := s.Partner(hm.records.Self()) // even if the records are old, only the partner can run a guest that is not here
+	return slices.DeleteFunc(slices.Clone(machines), func(name string) bool {
+		mayServe := func(vm string) bool { return name == partner.Name || name == s.Claims[vm].Node }
+		return !slices.Contains(running, name) && !slices.ContainsFunc(hm.ServedElsewhere(), mayServe)
+	})
+}

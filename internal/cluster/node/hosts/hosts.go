@@ -16,6 +16,7 @@ import (
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/forks"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/member"
 	"tandem/internal/cluster/node/peers"
@@ -31,15 +32,15 @@ import (
 type Hosts struct {
 	records  *records.Records
 	peers    *peers.Peers
-	member   *member.Member
+	forks    *forks.Controller
 	rotation *member.Rotation
 	catalog  *snapshots.Catalog
 	tasks    *tasks.Runner
 }
 
 // NewHosts connects a Hosts to the parts that it uses.
-func NewHosts(rc *records.Records, ps *peers.Peers, mb *member.Member, rotation *member.Rotation, catalog *snapshots.Catalog, rn *tasks.Runner) *Hosts {
-	hs := &Hosts{records: rc, peers: ps, member: mb, rotation: rotation, catalog: catalog, tasks: rn}
+func NewHosts(rc *records.Records, ps *peers.Peers, fc *forks.Controller, rotation *member.Rotation, catalog *snapshots.Catalog, rn *tasks.Runner) *Hosts {
+	hs := &Hosts{records: rc, peers: ps, forks: fc, rotation: rotation, catalog: catalog, tasks: rn}
 	rn.Register(client.TaskEvacuate, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &evacuating{hosts: hs} }})
 	return hs
 }
@@ -60,7 +61,7 @@ func (hs *Hosts) Remove(ctx context.Context, name string, query url.Values) (str
 		return struct{}{}, err
 	}
 	if _, isMember := s.Node(name); !isMember {
-		if found, err := hs.member.ForgetOld(ctx, c, s, name); found {
+		if found, err := hs.forks.ForgetOld(ctx, c, s, name); found {
 			return struct{}{}, err
 		}
 	}
@@ -230,7 +231,7 @@ func (hs *Hosts) Change(ctx context.Context, name string, q client.NodeChange) (
 		}
 		h.Dead = ""
 		if *q.Dead {
-			if err := cmp.Or(CheckSilent(s, name), hs.member.CheckDead(name, q.AcceptRisk)); err != nil {
+			if err := cmp.Or(CheckSilent(s, name), hs.forks.CheckDead(name, q.AcceptRisk)); err != nil {
 				return client.Node{}, err
 			}
 			h.Dead = "confirmed at " + time.Now().UTC().Format(time.RFC3339)

@@ -62,7 +62,6 @@ type Machine struct {
 	client.Machine
 	Cluster string   `json:"cluster"`           // in which it was last seen
 	Origins []string `json:"origins,omitempty"` // the clusters that Cluster was recovered from
-	Older   bool     `json:"older,omitempty"`
 	Removed bool     `json:"removed,omitempty"`
 }
 
@@ -159,7 +158,7 @@ func (s *State) Learn(records *registry.Snapshot, self string) {
 	history := HistoryOf(records)
 	for _, h := range records.Nodes {
 		if h.Name != self {
-			list = append(list, Machine{Machine: MachineOf(h), Cluster: history.Cluster, Origins: history.Origins, Older: h.Release < client.Release10})
+			list = append(list, Machine{Machine: MachineOf(h), Cluster: history.Cluster, Origins: history.Origins})
 		}
 	}
 	for _, m := range s.Machines {

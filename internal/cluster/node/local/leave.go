@@ -26,6 +26,9 @@ const OwnLedgerFile = "notifications.json"
 // DumpFile holds a server's copy of the records, for when etcd can't give them.
 const DumpFile = "records.json"
 
+// ForkFile holds a fork.Saved.
+const ForkFile = "fork.json"
+
 const (
 	LeavingFile = "leaving" // in STATE: the next run sets the membership aside
 	leftDir     = "left"    // in STATE: the last membership
@@ -48,7 +51,7 @@ func (lh *Host) setMembershipAside() error {
 	if err := os.MkdirAll(filepath.Join(state, leftDir), 0o700); err != nil {
 		return err
 	}
-	for _, name := range []string{SettingsFile, PKIDir, EtcdDir, EtcdFile, GuardFile, DependentsFile, PeersFile, OwnLedgerFile, DumpFile} {
+	for _, name := range []string{SettingsFile, PKIDir, EtcdDir, EtcdFile, GuardFile, DependentsFile, PeersFile, OwnLedgerFile, DumpFile, ForkFile} {
 		from, to := filepath.Join(state, name), filepath.Join(state, leftDir, filepath.Base(name))
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue

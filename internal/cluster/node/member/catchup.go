@@ -32,7 +32,7 @@ func (ks *Keys) catchUp(ctx context.Context, set *local.Settings) (told bool, er
 	others := []string{}
 	if set.Embedded { // else etcd is reached without our own certificates, and tells of them
 		others = slices.DeleteFunc(set.Peers(), func(addr string) bool {
-			return !set.NoMember && slices.ContainsFunc(ks.keyring.State().Machines, func(m keyring.Machine) bool { return m.Join == addr && !m.Older })
+			return !set.NoMember && slices.ContainsFunc(ks.keyring.State().Machines, func(m keyring.Machine) bool { return m.Join == addr && m.Key != "" })
 		})
 	}
 	now, err := peers.AskAny(ctx, ks.peers, others, "GET", "trust", nil, func(t registry.Trust) bool { return follows(t, is.CA) })

@@ -48,15 +48,15 @@ func (mb *Member) path(name string) string { return filepath.Join(mb.local.State
 
 // Load reads what the last daemon has left.
 func (mb *Member) Load() error {
-	if d := mb.loadDump(); d != nil {
+	if d := mb.Dump(); d != nil {
 		s, _ := d.Snapshot() // a damaged record leaves none
 		mb.records.Remember(s)
 	}
 	return mb.keyring.Load()
 }
 
-// loadDump returns nil if there is no dump that can be used.
-func (mb *Member) loadDump() *etcd.Dump {
+// Dump returns nil if there is no dump that can be used.
+func (mb *Member) Dump() *etcd.Dump {
 	var f dumpFile
 	if b, err := os.ReadFile(mb.path(local.DumpFile)); err != nil || json.Unmarshal(b, &f) != nil || f.Version != dumpVersion {
 		return nil
@@ -69,7 +69,7 @@ func (mb *Member) loadDump() *etcd.Dump {
 func (mb *Member) saveDump() (saved *registry.Snapshot, err error) {
 	mb.dumper.mu.Lock()
 	defer mb.dumper.mu.Unlock()
-	own := mb.survivor.running()
+	own := mb.own.running()
 	if own == nil || mb.local.Witness {
 		return nil, nil
 	}
@@ -78,7 +78,7 @@ func (mb *Member) saveDump() (saved *registry.Snapshot, err error) {
 		return nil, nil
 	}
 	s, err := d.Snapshot()
-	if err != nil || isOlderThanDump(s, mb.records.Remembered(), mb.history()) {
+	if err != nil || isOlderThanDump(s, mb.records.Remembered(), mb.History()) {
 		return nil, err
 	}
 	text, _ := json.Marshal(dumpFile{dumpVersion, *d}) // it has nothing that could fail
@@ -87,6 +87,18 @@ func (mb *Member) saveDump() (saved *registry.Snapshot, err error) {
 	}
 	mb.records.Remember(s)
 	return s, nil
+}
+
+// SaveDump saves the dump at once.
+func (mb *Member) SaveDump() error {
+	_, err := mb.saveDump()
+	return err
+}
+
+// Publish makes this machine answer roll calls with the history of some records that it has just changed.
+func (mb *Member) Publish(s *registry.Snapshot) error {
+	mb.DumpNow()
+	return mb.noteRecords(s)
 }
 
 // DumpNow saves the dump at once. It is called after a change that only this server has, and for which the other machines will
@@ -137,13 +149,13 @@ func (mb *Member) SaveRecords(ctx context.Context) error {
 
 // noteSeats stores the list of etcd's members, as this host's own member knows it.
 func (mb *Member) noteSeats() error {
-	own := mb.survivor.running()
+	own := mb.own.running()
 	if own == nil {
 		return nil
 	}
 	id, seats := own.ID(), rollcall.SeatsOf(own.Members())
 	return mb.keyring.Change(func(s *keyring.State) {
-		if mb.survivor.running() == own {
+		if mb.own.running() == own {
 			s.Member, s.Seats = id, seats
 		}
 	})
@@ -179,8 +191,8 @@ func fingerprint(ca []byte) string {
 	return f
 }
 
-// history returns the history that this machine is in.
-func (mb *Member) history() split.History {
+// History returns the history that this machine is in.
+func (mb *Member) History() split.History {
 	set := mb.records.Settings()
 	if set == nil {
 		return split.History{}
@@ -191,15 +203,15 @@ func (mb *Member) history() split.History {
 	return split.History{Cluster: set.Cluster}
 }
 
-// standing describes this machine for a roll call.
-func (mb *Member) standing() split.Standing {
+// Standing describes this machine for a roll call.
+func (mb *Member) Standing() split.Standing {
 	state, trouble := mb.keyring.State(), mb.records.Trouble()
-	s := split.Standing{Name: mb.records.Self(), Witness: mb.local.Witness, History: mb.history(), Seats: state.Seats, Round: state.Round,
+	s := split.Standing{Name: mb.records.Self(), Witness: mb.local.Witness, History: mb.History(), Seats: state.Seats, Round: state.Round,
 		SuspectsRollback: errors.Is(trouble, etcd.ErrForgot)}
 	if dump := mb.records.Remembered(); dump != nil && keyring.HistoryOf(dump).Compare(s.History) == 0 {
 		s.Revision = dump.Revision
 	}
-	if own := mb.survivor.running(); own != nil {
+	if own := mb.own.running(); own != nil {
 		s.Member, s.Seats = own.ID(), rollcall.SeatsOf(own.Members())
 		if revision := etcd.RevisionOf(own); revision > 0 {
 			s.Revision, s.Running = revision, true
@@ -220,7 +232,7 @@ func (mb *Member) standing() split.Standing {
 			return runs && p.Status.Role == observe.RolePrimary
 		})
 		for at, v := range s.VMs {
-			s.VMs[at].Ahead = mb.HasDisksAhead(v.Name)
+			s.VMs[at].Ahead = mb.storage.IsAhead(v.Name)
 		}
 	}
 	return s

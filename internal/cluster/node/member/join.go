@@ -72,7 +72,7 @@ func (mb *Member) Init(ctx context.Context, r client.InitRequest) (token string,
 		if err := mb.keys.renew(ctx, s, t, nil); err != nil {
 			return err
 		}
-		if err := mb.connect(ctx, s); err != nil {
+		if err := mb.connect(ctx, s, unguided{}); err != nil {
 			return err
 		}
 		if err := mb.records.Client().Found(ctx); err != nil {
@@ -264,7 +264,7 @@ func (mb *Member) Join(ctx context.Context, r client.JoinRequest) error {
 		if err := s.Save(mb.local.State); err != nil {
 			return err
 		}
-		if err := mb.connect(ctx, s); err != nil {
+		if err := mb.connect(ctx, s, unguided{}); err != nil {
 			return err
 		}
 		return mb.finishJoin(ctx)
@@ -358,13 +358,4 @@ func (mb *Member) JoinCluster(_ context.Context, q client.JoinRequest) (struct{}
 		return struct{}{}, api.Fail(http.StatusBadRequest, err)
 	}
 	return struct{}{}, nil
-}
-
-// ConfirmRollback accepts the records of an etcd that was rolled back.
-func (mb *Member) ConfirmRollback(ctx context.Context) (struct{}, error) {
-	c, err := mb.records.Connected()
-	if err != nil {
-		return struct{}{}, err
-	}
-	return struct{}{}, mb.beginHistory(ctx, c, mb.planFork(byOperator))
 }

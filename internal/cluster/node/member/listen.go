@@ -36,7 +36,7 @@ func (mb *Member) awaitAddress(ctx context.Context, s *local.Settings) error {
 		err := mb.local.AwaitPorts(ctx, s, own...)
 		switch {
 		case err == nil:
-			return mb.setRemoved(mb.keyring.State().Out)
+			return mb.SetRemoved(mb.keyring.State().Out)
 		case !errors.Is(err, local.ErrNoAddress):
 			return fmt.Errorf("%w: free this port, because the other hosts connect to it", err)
 		}

@@ -16,7 +16,6 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 )
 
 // This file starts, replaces and removes this host's member of the embedded etcd.
@@ -28,10 +27,10 @@ import (
 // to detect that (package split).
 
 // Rejoin lets this host take part in its cluster again, and completes a join that a crash has interrupted.
-func (mb *Member) Rejoin(ctx context.Context, set *local.Settings) error {
+func (mb *Member) Rejoin(ctx context.Context, set *local.Settings, guide Guide) error {
 	err := mb.awaitAddress(ctx, set)
 	if err == nil {
-		err = mb.connect(ctx, set)
+		err = mb.connect(ctx, set, guide)
 	}
 	if err != nil || !set.Joining {
 		return err
@@ -52,45 +51,34 @@ const rosterTime = time.Minute
 var errMustWait = errors.New("this host's etcd member has no log, and no other machine has a quorum that could give it one")
 
 // startMember starts this host's member of etcd. If the member was removed meanwhile, a new member with no data replaces it.
-func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server etcd.Embedded, readded bool, err error) {
-	if err := mb.discardUnfilled(); err != nil {
-		return nil, false, err
-	}
+func (mb *Member) startMember(ctx context.Context, set *local.Settings, guide Guide) (server etcd.Embedded, readded bool, err error) {
 	end := time.Now().Add(rosterTime)
 	for first := true; ; first = false {
-		order := mb.survivor.take()
-		if order == nil {
-			order, err = mb.prepareStart(ctx, set, first)
-		}
-		if order != nil {
-			server, err = mb.serveAlone(ctx, set, order)
-			return server, true, err
-		}
-		if err == nil {
+		var how Start
+		how, err = guide.BeforeStart(ctx, set, first)
+		if err == nil && how == Together {
 			var replaced bool
-			replaced, err = mb.ensureMember(ctx, set, !first || mb.isBecoming())
+			replaced, err = mb.ensureMember(ctx, set, !first || mb.IsBecoming())
 			if replaced {
 				readded, end = true, time.Now().Add(rosterTime)
 			}
 		}
 		if err == nil {
-			mb.noteTrusted()
-			cfg := set.ServerConfig(mb.local.State)
-			cfg.Started, cfg.Election = mb.survivor.started, time.Duration(mb.election.Load())
-			cfg.Metered = mb.isMetered()
-			server, err = mb.local.System.Etcd().Serve(ctx, cfg)
-		}
-		if err == nil {
-			if err := mb.finishPendingFork(ctx, set, server); err != nil {
+			server, err = mb.serve(ctx, set, how, guide)
+			started := err == nil
+			if err = guide.AfterStart(ctx, set, how, err); started && err != nil {
 				server.Close()
 				return nil, readded, err
 			}
+		}
+		if how != Together {
+			return server, true, err
 		}
 		pause := local.Tick
 		switch {
 		case ctx.Err() != nil:
 			return server, readded, err
-		case errors.Is(err, errMustWait), errors.Is(err, records.ErrRemoved) && !mb.isBecoming():
+		case errors.Is(err, errMustWait), errors.Is(err, records.ErrRemoved) && !mb.IsBecoming():
 			pause, end = local.BeatEvery, time.Now().Add(rosterTime)
 		case !errors.Is(err, etcd.ErrOut) && (!errors.Is(err, etcd.ErrRoster) || time.Now().After(end)):
 			return server, readded, err
@@ -102,44 +90,16 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 	}
 }
 
-// prepareStart makes a roll call, or takes the pending decision of one, and carries out its step. It returns an order if this
-// host must become the only voter. A member that has its log is first started without a roll call, because claims may be waiting
-// for its vote. CallRoll then asks while the member runs.
-func (mb *Member) prepareStart(ctx context.Context, set *local.Settings, first bool) (*aloneOrder, error) {
-	d := mb.rollCalls.takePending()
-	startsAtOnce := first && mb.HasLog() && !mb.keyring.State().Out
-	if d == nil && (mb.isBecoming() || startsAtOnce) {
-		return nil, nil
-	}
-	if d == nil {
-		d = new(mb.decideStopped(ctx))
-	}
-	isAloneWithoutLog := !set.Witness && !mb.HasLog() && !mb.knowsOthers(set) && mb.loadDump() != nil // it would found an empty cluster
-	if d.Step == split.Continue || d.Step == split.Stay && isAloneWithoutLog {
-		return mb.newOrder(nil, byItself)
-	}
-	switch err := mb.carryOut(ctx, set, *d); {
-	case errors.Is(err, ErrOtherCluster):
-		return nil, err
-	case err != nil:
-		mb.local.Log.Warn("this host could not rejoin, and tries again", "err", err)
-	}
-	if d.Step == split.Leave {
-		return nil, records.ErrRemoved
-	}
-	return nil, nil
-}
-
 // ensureMember replaces this host's member of etcd if it was removed or has lost its log. If no other host answers, a member that
 // has a log stays as it is. A member without a log must wait, because the cluster's first host would otherwise found an empty
 // cluster.
 func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, rollCallDone bool) (readded bool, err error) {
 	dir := filepath.Join(mb.local.State, local.EtcdDir)
 	if etcd.Begun(dir) {
-		learnAddresses(set, mb.survivor.members())
+		learnAddresses(set, mb.own.members())
 	}
 	var unanswered error
-	if !etcd.Begun(dir) && !mb.isBecoming() && mb.knowsOthers(set) {
+	if !etcd.Begun(dir) && !mb.IsBecoming() && mb.knowsOthers(set) {
 		unanswered = errMustWait
 	}
 	c, err := mb.others(set)
@@ -165,7 +125,7 @@ func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, rollCal
 		return true, mb.replaceMember(ctx, c, set, others)
 	case !member.HasLog:
 		set.Members, set.Joins = members, true
-	case mb.survivor.members() == nil: // the daemon has just started, perhaps from a backup
+	case mb.own.members() == nil: // the daemon has just started, perhaps from a backup
 		if err := c.ChangeLeader(ctx, others); err != nil {
 			mb.local.Log.Warn("could not change etcd's leader before this host's member starts", "err", err)
 		}
@@ -175,7 +135,7 @@ func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, rollCal
 
 // knowsOthers reports whether this host's cluster has had other machines.
 func (mb *Member) knowsOthers(set *local.Settings) bool {
-	return set.Joins || len(mb.caller.Servers(mb.history())) > 0 || len(othersOf(set)) > 0
+	return set.Joins || len(mb.Caller.Servers(mb.History())) > 0 || len(othersOf(set)) > 0
 }
 
 // learnAddresses adds the addresses of some members to the settings. The settings lack the address of a host that joined just
@@ -195,7 +155,7 @@ func (mb *Member) replaceMember(ctx context.Context, c *etcd.Client, set *local.
 	// An only voter that was restored from a backup may have run VMs under a quorum of its own. Its revisions then say nothing
 	// about the log of the other members, and it must not rejoin before it has compared its primaries with the claims in that
 	// log.
-	wasOnlyVoter := mb.HasLog() && mb.standing().IsOnlyVoter()
+	wasOnlyVoter := mb.hasLog() && mb.Standing().IsOnlyVoter()
 	primaries := mb.table.LivePrimaries() // before the claims are read, so that a copy which wins a claim meanwhile is not ended
 	s, err := c.Load(ctx)
 	if wasOnlyVoter && errors.Is(err, etcd.ErrForgot) {
@@ -203,13 +163,13 @@ func (mb *Member) replaceMember(ctx context.Context, c *etcd.Client, set *local.
 	}
 	if err == nil && !set.Joining {
 		if _, is := s.Node(set.Name); !is {
-			return cmp.Or(mb.setRemoved(true), records.ErrRemoved)
+			return cmp.Or(mb.SetRemoved(true), records.ErrRemoved)
 		}
 		mb.table.EndUnclaimed(s, primaries)
 	}
 	if wasOnlyVoter {
 		if err == nil {
-			err = errors.Join(mb.MarkForeign(), os.RemoveAll(mb.path(local.GuardFile)))
+			err = errors.Join(mb.storage.MarkForeign(), os.RemoveAll(mb.path(local.GuardFile)))
 		}
 		if err != nil {
 			mb.local.Log.Warn("this host could not rejoin, and tries again", "err", err)
@@ -236,7 +196,7 @@ func (mb *Member) replaceMember(ctx context.Context, c *etcd.Client, set *local.
 	if err := set.Save(mb.local.State); err != nil {
 		return err
 	}
-	return mb.discardLog()
+	return mb.DiscardLog()
 }
 
 // loadUnguarded reads the records from the other members without the check for a rollback, so it accepts a lower revision than

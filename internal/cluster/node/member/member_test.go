@@ -14,10 +14,10 @@ import (
 	"tandem/client"
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/planner"
-	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/node/system"
@@ -185,22 +185,8 @@ func TestDependentHostIsNotFenced(t *testing.T) {
 	members, dependents := []etcd.Member{{ID: 1, Name: "a"}, {ID: 2, Name: "b"}, {ID: 3, Name: "w"}}, loadDependents(lh.State)
 	for _, heard := range []bool{false, true} {
 		rc.SetVotes(t.Context(), records.Votes{MayBeAlone: mb.noteDependents(&dependents, members, map[uint64]bool{1: heard, 2: true, 3: true})}, nil)
-		if _, o, _ := planner.NewPlanner(lh, rc).Plan(s, time.Now(), nil); o.VMs[0].Fence != heard {
+		if _, o, _ := planner.NewPlanner(lh, rc, health.NewMonitor(lh, rc)).Plan(s, time.Now(), nil); o.VMs[0].Fence != heard {
 			t.Errorf("a is heard: %v, but a claim fences it: %v", heard, o.VMs[0].Fence)
-		}
-	}
-}
-
-// A copy that waits may win its claim before the fork is recorded. The fork must not vouch for a lost server's copy of that epoch.
-func TestClaimBeforeForkIsRecorded(t *testing.T) {
-	lh, rc := recordstest.Host(t, "b")
-	lost := []registry.Claim{{Epoch: 4, Owner: "A"}}
-	for name, before := range map[string]registry.Claim{"backup": {Epoch: 3, Owner: "A", Node: "a"}, "primary": {Epoch: 3, Owner: "B", Node: "b"}} {
-		mb := &Member{local: lh, records: rc, table: processes.NewTable(lh, rc, nil, nil)}
-		plan := forkPlan{Claims: map[string]registry.Claim{"db": before}}
-		claims := mb.claimsAtFork(plan, map[string]registry.Claim{"db": {Epoch: 4, Owner: "B", Node: "b"}})
-		if fork := (registry.Fork{Claims: mb.SurvivingClaims("db", claims["db"])}); fork.Includes(lost) {
-			t.Errorf("the %s has won first, and the fork %+v includes the lost server's writes", name, fork.Claims)
 		}
 	}
 }

@@ -2,13 +2,7 @@
 
 // Package member makes this host a member of its cluster, and keeps it one. It joins the cluster, manages the certificates, and
 // runs this host's member of the embedded etcd.
-//
-// Four files guard against a split brain and against lost data, and each argues its rule at its top:
-//
-//	member.go       starts and replaces the member of etcd
-//	forks.go        makes the roll calls, and keeps VMs from booting before them
-//	rejoin.go       joins a later history
-//	lastserver.go   continues without a quorum, after the checks of assess.go
+// Package forks decides which history that member is started in.
 package member
 
 import (
@@ -23,6 +17,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
@@ -34,10 +29,8 @@ import (
 
 // Member is this host's part in its cluster: it joins, runs the host's member of etcd, and connects to etcd.
 type Member struct {
-	Connected     controller.Signal // there is a new connection to etcd
-	BackupOf      func(*etcd.Dump) (client.Backup, error)
-	HasDisksAhead func(vm string) bool // see disks.Storage.IsAhead
-	MarkForeign   func() error         // see disks.Storage
+	Connected controller.Signal // there is a new connection to etcd
+	Caller    *rollcall.Caller
 
 	local    *local.Host
 	records  *records.Records
@@ -48,18 +41,17 @@ type Member struct {
 	table    *processes.Table
 	health   *health.Monitor
 	keyring  *keyring.Keyring
-	caller   *rollcall.Caller
+	storage  *disks.Storage
 	onEvent  func(string, client.Event)
 
-	life      context.Context // ends with Close
-	end       context.CancelFunc
-	survivor  survivor
-	election  atomic.Int64 // the longer election timeout as a time.Duration, or 0; see mustRestartForSlowVoter
-	metered   atomic.Bool  // the setting with which the member was started
-	session   atomic.Pointer[session]
-	rollCalls rollCallState
-	dumper    dumper
-	trusted   string // see session.trusts; only the goroutine that connects uses it
+	life     context.Context // ends with Close
+	end      context.CancelFunc
+	own      ownMember
+	election atomic.Int64 // the longer election timeout as a time.Duration, or 0; see mustRestartForSlowVoter
+	metered  atomic.Bool  // the setting with which the member was started
+	session  atomic.Pointer[session]
+	dumper   dumper
+	trusted  string // see session.trusts; only the goroutine that connects uses it
 
 	mu       sync.Mutex
 	server   etcd.Embedded
@@ -79,6 +71,7 @@ type Parts struct {
 	Table    *processes.Table
 	Health   *health.Monitor
 	Keyring  *keyring.Keyring
+	Storage  *disks.Storage
 	OnEvent  func(vm string, e client.Event)
 }
 
@@ -86,12 +79,13 @@ type Parts struct {
 func NewMember(p Parts) *Member {
 	life, end := context.WithCancel(context.Background())
 	mb := &Member{life: life, end: end, local: p.Local, records: p.Records, peers: p.Peers, keys: p.Keys, admitter: p.Admitter, rotation: p.Rotation, table: p.Table, health: p.Health,
-		keyring: p.Keyring, onEvent: p.OnEvent, rollCalls: rollCallState{began: time.Now()}}
-	mb.caller = rollcall.New(p.Local, p.Records, p.Keyring, mb.standing)
+		keyring: p.Keyring, onEvent: p.OnEvent, storage: p.Storage}
+	mb.Caller = rollcall.New(p.Local, p.Records, p.Keyring, mb.Standing)
 	return mb
 }
 
-func (mb *Member) isBecoming() bool {
+// IsBecoming reports whether this host is founding or joining a cluster.
+func (mb *Member) IsBecoming() bool {
 	mb.mu.Lock()
 	defer mb.mu.Unlock()
 	return mb.becoming
@@ -116,7 +110,7 @@ func (mb *Member) embedded() etcd.Embedded {
 }
 
 // KnownMembers returns the members of etcd that this host's own member knows of. It needs no quorum.
-func (mb *Member) KnownMembers() []etcd.Member { return mb.survivor.members() }
+func (mb *Member) KnownMembers() []etcd.Member { return mb.own.members() }
 
 // Client returns the connection for the controllers, which is nil while there is none or this host is still joining.
 func (mb *Member) Client() *etcd.Client {
@@ -159,23 +153,26 @@ func (mb *Member) Supervise() (left bool, err error) {
 }
 
 // connect starts this host's member of etcd, and connects to the cluster.
-func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
+func (mb *Member) connect(ctx context.Context, set *local.Settings, guide Guide) error {
 	var server etcd.Embedded
 	readded := false // this host's member had been removed, and was added again
 	if err := mb.keys.finishSaving(set); err != nil {
 		return err
 	}
-	if !mb.isBecoming() {
+	if !mb.IsBecoming() {
 		mb.openPort(set)
 	}
-	told, err := mb.catchUpUnlessAlone(ctx, set)
-	if err != nil {
-		mb.local.Log.Warn("certificates", "err", err)
+	var told bool
+	var err error
+	if !guide.IsOrdered() { // otherwise the other machines are known to be off, and asking them would only prolong the outage
+		if told, err = mb.keys.catchUp(ctx, set); err != nil {
+			mb.local.Log.Warn("certificates", "err", err)
+		}
 	}
 	mb.noteTrusted()
 	if set.Embedded && !set.NoMember {
 		end := mb.keys.meanwhile(ctx, set, told)
-		server, readded, err = mb.startMember(ctx, set)
+		server, readded, err = mb.startMember(ctx, set, guide)
 		end()
 		if err != nil {
 			return err
@@ -268,7 +265,7 @@ func (mb *Member) SaveProgress(_ context.Context, c *etcd.Client) error {
 // know only voters that are lost.
 func (mb *Member) addKnownVoters(c *etcd.Client) {
 	known := mb.records.Settings().EtcdURLs()
-	members := mb.survivor.members()
+	members := mb.own.members()
 	if slices.ContainsFunc(records.Voters(members), func(m etcd.Member) bool { return m.Client != "" && !slices.Contains(known, m.Client) }) {
 		mb.useVoters(c, members, known)
 	}

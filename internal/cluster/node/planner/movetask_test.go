@@ -10,6 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/node/tasks/taskstest"
 	"tandem/internal/cluster/observe"
@@ -21,7 +22,7 @@ func TestCrashWhileAcceptingMove(t *testing.T) {
 	for name, stored := range map[string]bool{"before the order": false, "after the order": true} {
 		t.Run(name, func(t *testing.T) {
 			h := taskstest.New(t, func(h *taskstest.Host) func(context.Context, *etcd.Client, *registry.Snapshot) {
-				NewMover(NewPlanner(h.Local, h.Records), h.Runner)
+				NewMover(NewPlanner(h.Local, h.Records, health.NewMonitor(h.Local, h.Records)), h.Runner)
 				return nil
 			})
 			w := moving{VM: "db", Move: client.Move{Role: observe.RolePrimary, To: "b", Since: time.Now().Unix()}}

@@ -12,6 +12,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
@@ -24,17 +25,15 @@ import (
 type Planner struct {
 	local   *local.Host
 	records *records.Records
-
-	// GuestIsUp reports whether a VM's guest has answered in an epoch. If it is nil, none has.
-	GuestIsUp func(vm string, epoch uint64) bool
+	health  *health.Monitor
 
 	mu   sync.Mutex
 	seen map[string]observe.HostSeen
 }
 
 // NewPlanner connects a Planner to the parts that it uses.
-func NewPlanner(lh *local.Host, rc *records.Records) *Planner {
-	return &Planner{local: lh, records: rc, seen: map[string]observe.HostSeen{}}
+func NewPlanner(lh *local.Host, rc *records.Records, hm *health.Monitor) *Planner {
+	return &Planner{local: lh, records: rc, health: hm, seen: map[string]observe.HostSeen{}}
 }
 
 // NoteHosts notes which hosts are up, and since when.
@@ -85,7 +84,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[s
 		in := observe.InstanceOf(s, v)
 		vm.Order, in.Started = v.Spec.StartOrder, cluster.Tick(s.States[v.Name].StartedAt)
 		vm.AtOnce = v.Asked > s.States[v.Name].Revision && v.Asked != v.AskedByCluster
-		in.Answers = pl.GuestIsUp != nil && pl.GuestIsUp(v.Name, uint64(in.Epoch))
+		in.Answers = pl.guestIsUp(v.Name, uint64(in.Epoch))
 		observe.ObserveDisks(s, v, &vm, &in)
 		observe.NeedCPUModel(s, v, in, &vm, o.Hosts)
 		survey.ObserveFitness(v, &in)
@@ -145,4 +144,10 @@ func (pl *Planner) PlanNew(trial *registry.Snapshot, v client.VM) (cluster.Decis
 	}
 	d, err := cluster.Plan(desired, observed)
 	return d, observed, err
+}
+
+// guestIsUp reports whether a VM's guest has answered in an epoch.
+func (pl *Planner) guestIsUp(vm string, epoch uint64) bool {
+	i, _ := pl.health.VM(vm)
+	return i.Epoch == epoch && pl.health.GuestIsUp(vm)
 }

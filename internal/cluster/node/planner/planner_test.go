@@ -11,6 +11,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/observe"
@@ -58,7 +59,7 @@ func TestGaps(t *testing.T) {
 		change(s)
 		lh, rc := recordstest.Host(t, "a")
 		rc.SetVotes(t.Context(), records.Votes{External: true}, nil)
-		list, err := NewPlanner(lh, rc).gaps(s, func(cluster.Instance) bool { return true })
+		list, err := NewPlanner(lh, rc, health.NewMonitor(lh, rc)).gaps(s, func(cluster.Instance) bool { return true })
 		if err != nil || !strings.Contains(fmt.Sprint(list), want) {
 			t.Errorf("%v, %v; want %q", list, err, want)
 		}
@@ -79,7 +80,7 @@ func TestMoveDuringTakeover(t *testing.T) {
 		primary := s.Copies["vm"]["a"]
 		primary.State, primary.Alive = c.state, c.alive
 		s.Copies["vm"]["a"] = primary
-		err := NewPlanner(recordstest.Host(t, "a")).checkMove(s, s.VMs[0], client.MoveRequest{Role: observe.RolePrimary, To: "b"})
+		err := newPlanner(t).checkMove(s, s.VMs[0], client.MoveRequest{Role: observe.RolePrimary, To: "b"})
 		if (err == nil) != c.accepted {
 			t.Errorf("%+v: %v", c, err)
 		}
@@ -100,7 +101,7 @@ func TestGrowthWaitsForAllServers(t *testing.T) {
 			a.Memory, a.Free, a.Reserves = offered, offered-guest-usual.Overhead, host != older
 			s.Alive[host] = a
 		}
-		d, _, err := NewPlanner(recordstest.Host(t, "a")).Plan(s, time.Now(), nil)
+		d, _, err := newPlanner(t).Plan(s, time.Now(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -168,8 +169,13 @@ func TestLackingHostIsAvoided(t *testing.T) {
 	lacking.Lacks = map[string]string{"vm": "it lacks the kernel"}
 	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b"}}, Alive: map[string]registry.Alive{"a": lacking, "b": alive},
 		VMs: []client.VM{{Name: "vm", Revision: 1, Asked: 1, Power: true, Spec: client.Spec{CPUs: 1, Memory: 64 << 20, Host: "a"}}}}
-	d, _, err := NewPlanner(recordstest.Host(t, "a")).Plan(s, time.Now(), nil)
+	d, _, err := newPlanner(t).Plan(s, time.Now(), nil)
 	if err != nil || len(d.Actions) != 1 || d.Actions[0].Kind != cluster.StartPrimary || d.Actions[0].To != "b" {
 		t.Errorf("%v, %v; want a start on b", d.Actions, err)
 	}
+}
+
+func newPlanner(t *testing.T) *Planner {
+	lh, rc := recordstest.Host(t, "a")
+	return NewPlanner(lh, rc, health.NewMonitor(lh, rc))
 }

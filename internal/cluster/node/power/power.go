@@ -36,12 +36,14 @@ type Manager struct {
 	planner *planner.Planner
 	relay   *relay.Relay
 	tasks   *tasks.Runner
+	ties    processes.TieBreaker
 }
 
 // NewManager connects a Manager to the parts that it uses.
-func NewManager(lh *local.Host, rc *records.Records, hm *health.Monitor, table *processes.Table, pl *planner.Planner, rl *relay.Relay, rn *tasks.Runner) *Manager {
+func NewManager(lh *local.Host, rc *records.Records, hm *health.Monitor, table *processes.Table, pl *planner.Planner, rl *relay.Relay, rn *tasks.Runner,
+	ties processes.TieBreaker) *Manager {
 	rn.Register(client.TaskClusterStart, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &starting{} }})
-	return &Manager{local: lh, records: rc, health: hm, table: table, planner: pl, relay: rl, tasks: rn}
+	return &Manager{local: lh, records: rc, health: hm, table: table, planner: pl, relay: rl, tasks: rn, ties: ties}
 }
 
 const (

@@ -107,7 +107,7 @@ func (m *Manager) release(ctx context.Context, s *registry.Snapshot, primaries [
 		case p.Status.State != control.Protected || !has:
 			stuck = append(stuck, p.VM)
 			m.record(ctx, startAgain(p.VM)) // before the shutdown, so that it is recorded even if the host goes down early
-		case m.hasEtcd() && m.table.PrepareHandover(p.VM) == nil && p.Client.SwitchTo(successor.Token) == nil:
+		case m.hasEtcd() && m.ties.PrepareHandover(p.VM) == nil && p.Client.SwitchTo(successor.Token) == nil:
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.Moved})
 		default:
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.FailsOver})

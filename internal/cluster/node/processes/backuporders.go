@@ -152,7 +152,7 @@ func (ex *Executor) handOver(s *registry.Snapshot, a cluster.Action, p *process)
 	v, _ := s.VM(a.VM)
 	starved := cpushare.Supply(s.Copies[a.VM][ex.records.Self()].CPU) == cpushare.Starved
 	ex.command(a, func() error {
-		if err := ex.table.PrepareHandover(a.VM); err != nil {
+		if err := ex.ties.PrepareHandover(a.VM); err != nil {
 			return err
 		}
 		if starved && a.Cause == cluster.HostUnfit { // a handover needs CPU time

@@ -35,14 +35,21 @@ type Executor struct {
 	cache   *bootfiles.Cache
 	health  *health.Monitor
 	table   *Table
+	ties    TieBreaker
 
 	Doing   map[string]observe.Doing
 	answers chan commandResult
 }
 
+// TieBreaker is what a handover needs of package ties.
+type TieBreaker interface {
+	// PrepareHandover lets the backup of a VM claim it.
+	PrepareHandover(vm string) error
+}
+
 // NewExecutor connects an Executor to the parts that it uses.
-func NewExecutor(lh *local.Host, rc *records.Records, cache *bootfiles.Cache, hm *health.Monitor, table *Table) *Executor {
-	return &Executor{local: lh, records: rc, cache: cache, health: hm, table: table, Doing: map[string]observe.Doing{}, answers: make(chan commandResult, 1000)}
+func NewExecutor(lh *local.Host, rc *records.Records, cache *bootfiles.Cache, hm *health.Monitor, table *Table, ties TieBreaker) *Executor {
+	return &Executor{local: lh, records: rc, cache: cache, health: hm, table: table, ties: ties, Doing: map[string]observe.Doing{}, answers: make(chan commandResult, 1000)}
 }
 
 const (
@@ -246,7 +253,7 @@ func (ex *Executor) do(ctx context.Context, c *etcd.Client, s *registry.Snapshot
 		if change, pending := v.PendingChange(); pending && change.SwapsDisk() { // a new backup needs the disks that the primary has
 			return etcd.ErrChanged
 		}
-		if ex.table.IsFencing() { // the primary would lose that backup, perhaps before it has the tie-breaker
+		if ex.health.IsFencing() { // the primary would lose that backup, perhaps before it has the tie-breaker
 			return etcd.ErrChanged
 		}
 		return ex.orderBackup(ctx, c, s, a, p)

@@ -39,7 +39,7 @@ func FuzzCreate(f *testing.F) {
 	f.Add(`{"name": "web", "ft": true, "start": true, "spec": {"cpus": 2, "memory": 1073741824, "image": "/srv/web", "disks": ["nbd://10.0.0.9/web"], "network": "switch:10.0.0.9:7077"}}`)
 	f.Add(`{"name": "..", "spec": {"cpus": -1}}`)
 	lh := &local.Host{Options: local.Options{Run: "/run/tandem", State: "/var/lib/tandem"}}
-	tb := &Table{local: lh, cache: bootfiles.NewCache(lh, nil, nil)}
+	tb := &Table{local: lh, cache: bootfiles.NewCache(lh, nil, nil, nil)}
 	f.Fuzz(func(t *testing.T, body string) {
 		q, err := api.Read[client.CreateRequest](httptest.NewRequest(http.MethodPost, "/v1/vms", strings.NewReader(body)))
 		if err != nil || specs.CheckNew(q) != nil {
@@ -58,7 +58,7 @@ func FuzzCreate(f *testing.F) {
 func TestReplicaGetsWholeSpec(t *testing.T) {
 	lh, rc := recordstest.Host(t, "a")
 	want := client.Spec{CPUs: 1, Memory: 64 << 20, Kernel: "/boot/Image", Network: "none", MMU: "sv39", CloneRate: 1 << 20, HostMMU: new(bool), OnCrash: vmspec.OnCrashReset}
-	cmd, err := NewTable(lh, rc, bootfiles.NewCache(lh, rc, nil), nil).replicaCommand(&process{VM: "web", Role: observe.RolePrimary, dir: t.TempDir()}, want, nil)
+	cmd, err := NewTable(lh, rc, bootfiles.NewCache(lh, rc, nil, nil), nil).replicaCommand(&process{VM: "web", Role: observe.RolePrimary, dir: t.TempDir()}, want, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

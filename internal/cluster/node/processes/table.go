@@ -30,11 +30,6 @@ import (
 
 // Table holds the replicas on this host.
 type Table struct {
-	// PrepareHandover lets the backup of a VM claim it. It is set before the daemon runs.
-	PrepareHandover func(vm string) error
-	// IsFencing reports whether the other server may be about to be switched off. It is set before the daemon runs.
-	IsFencing func() bool
-
 	local   *local.Host
 	records *records.Records
 	cache   *bootfiles.Cache
@@ -52,8 +47,7 @@ type Table struct {
 
 // NewTable connects a Table to the parts that it uses.
 func NewTable(lh *local.Host, rc *records.Records, cache *bootfiles.Cache, hm *health.Monitor) *Table {
-	return &Table{PrepareHandover: func(string) error { return nil }, IsFencing: func() bool { return false },
-		local: lh, records: rc, cache: cache, health: hm, procs: map[string]*process{}, mismatches: map[string]int{}}
+	return &Table{local: lh, records: rc, cache: cache, health: hm, procs: map[string]*process{}, mismatches: map[string]int{}}
 }
 
 // TakeOver finds the control groups, and the replicas that an earlier daemon has left.

@@ -108,8 +108,11 @@ func (rc *Records) RecordRequestFor(ctx context.Context, c *etcd.Client, vm stri
 // AddEvent records an event of a VM, and has the operator notified if it deserves that.
 func (rc *Records) AddEvent(ctx context.Context, c *etcd.Client, vm string, e client.Event) error {
 	err := c.AddEvent(ctx, vm, e)
-	if err == nil && rc.Recorded != nil {
-		rc.Recorded(vm, e)
+	if err == nil {
+		select {
+		case rc.Recorded <- client.VMEvent{VM: vm, Event: e}:
+		default:
+		}
 	}
 	if item, ok := newsOf(vm, e); ok && err == nil && !rc.isMuted(item) {
 		rc.News.Add(item)

@@ -27,8 +27,8 @@ type Records struct {
 	set  atomic.Pointer[local.Settings] // nil while this host is in no cluster
 	News newsQueue
 
-	// Recorded is told of each event that this host has recorded. It is set before the daemon runs, and may be nil.
-	Recorded func(vm string, e client.Event)
+	// Recorded gets the events that this host has recorded, as long as it has room for them.
+	Recorded chan client.VMEvent
 
 	Changed controller.Signal // the view has changed, or can be used again
 
@@ -47,7 +47,7 @@ type Records struct {
 
 // NewRecords connects a Records to the parts that it uses.
 func NewRecords(lh *local.Host) *Records {
-	return &Records{local: lh}
+	return &Records{Recorded: make(chan client.VMEvent, 1024), local: lh}
 }
 
 // Settings returns what this host knows of its cluster, or nil if it is in none.

@@ -22,6 +22,7 @@ const (
 
 // Unstored answers another daemon's question for what this server has not stored yet, by VM.
 func (rec *Recorder) Unstored(context.Context) (map[string]track, error) {
+	rec.noteEvents()
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
 	all := map[string]track{}

@@ -61,6 +61,7 @@ func NewRecorder(p Parts) *Recorder {
 
 // Observe notes the present state of each VM. It needs no etcd, because a pair keeps serving without it.
 func (rec *Recorder) Observe(context.Context) {
+	rec.noteEvents()
 	view := rec.Health.View.Load()
 	if view == nil || !rec.KnowsTime() {
 		return
@@ -106,8 +107,19 @@ func (rec *Recorder) changed() {
 	}
 }
 
-// NoteEvent takes the pauses of a VM, and the requests to shut it down, from the events that this host records.
-func (rec *Recorder) NoteEvent(vm string, e client.Event) {
+// noteEvents takes the pauses of VMs, and the requests to shut them down, from the events that this host has recorded.
+func (rec *Recorder) noteEvents() {
+	for {
+		select {
+		case e := <-rec.Records.Recorded:
+			rec.noteEvent(e.VM, e.Event)
+		default:
+			return
+		}
+	}
+}
+
+func (rec *Recorder) noteEvent(vm string, e client.Event) {
 	v, exists := rec.Records.Newest().VM(vm)
 	kind := pauseOf(e)
 	if !exists || kind == "" && e.Cause != records.CauseShutdown {

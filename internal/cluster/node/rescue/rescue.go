@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rescue implements tandem cluster dead, the one command for an emergency, and the advice that leads an operator to it.
+// Package rescue implements tandem cluster dead, the one command for an emergency.
 //
-// Package member and the planner make the decisions about safety. This package forecasts what they will do (forecast.go), ends the
-// backups that must not continue (outlived.go), and calls them in order. Each step can be repeated, so running the command again finishes a run that a crash has interrupted.
+// Package fork makes the decisions about safety, and forecasts their outcome. This package then brings the VMs back. Each step can be
+// repeated, so running the command again finishes a run that a crash has interrupted.
 package rescue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -17,29 +18,22 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fork"
+	"tandem/internal/cluster/node/advice"
 	"tandem/internal/cluster/node/disks"
-	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/node/forks"
 	"tandem/internal/cluster/node/hosts"
-	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/member"
-	"tandem/internal/cluster/node/processes"
-	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 
 // Rescuer joins the parts that an emergency needs.
 type Rescuer struct {
-	Local   *local.Host
-	Records *records.Records
-	Member  *member.Member
+	advice.Advisor
+	Forks   *forks.Controller
 	Hosts   *hosts.Hosts
 	Storage *disks.Storage
 	Drives  *disks.Drives
-	Table   *processes.Table
-	Health  *health.Monitor
-
-	IsLeftBehind func(vm string) bool // see ties.Controller
 }
 
 const (
@@ -54,18 +48,19 @@ func (r *Rescuer) Dead(ctx context.Context, q client.DeadRequest) (answer client
 	if len(q.Off) == 0 || len(q.Off) > maxOff {
 		return answer, api.Refuse("off: name 1 to %d machines that are off", maxOff)
 	}
-	if answer, err = r.preview(ctx, q); err != nil || q.DryRun {
+	if r.Records.Settings() == nil {
+		_, err := r.Records.Connected()
 		return answer, err
 	}
-	ctx = context.WithoutCancel(ctx) // a lost terminal must not leave the steps half done
-	if len(answer.Unconfirmed) == 0 && (answer.Risk == "" || q.AcceptRisk) {
-		if err := r.endOutdatedBackups(ctx, answer.VMs); err != nil {
-			return answer, err
-		}
-	}
-	if answer.Continued, err = r.Member.ContinueAlone(ctx, client.ContinueRequest{Off: q.Off, AcceptRisk: q.AcceptRisk}); err != nil || len(answer.Unconfirmed) > 0 {
+	v, err := r.Forks.Confirm(ctx, client.ContinueRequest{Off: q.Off, AcceptRisk: q.AcceptRisk}, func(s fork.Sight, v fork.Verdict) (bool, error) {
+		answer = client.Rescue{Continued: client.Continued{Quorum: v.Quorum, Unconfirmed: v.Unconfirmed}, VMs: v.VMs}
+		answer.Risk, err = check(s, v, q)
+		return !q.DryRun, err
+	})
+	if err != nil || q.DryRun || len(v.Unconfirmed) > 0 {
 		return answer, err
 	}
+	ctx, answer.Continued = context.WithoutCancel(ctx), r.Forks.Outcome(v) // a lost terminal must not leave the steps half done
 	if answer.Quorum {
 		if err := r.markDead(ctx, q); err != nil {
 			return answer, err
@@ -90,45 +85,26 @@ func mayBootStale(q client.DeadRequest, vm string) bool {
 	return q.FromStale && (len(q.StaleVMs) == 0 || slices.Contains(q.StaleVMs, vm))
 }
 
-// preview makes all checks and the forecast, and changes nothing.
-func (r *Rescuer) preview(ctx context.Context, q client.DeadRequest) (answer client.Rescue, _ error) {
-	if r.Records.Settings() == nil {
-		_, err := r.Records.Connected()
-		return answer, err
-	}
-	p, err := r.Member.Assess(ctx, q.Off)
-	if err != nil {
-		return answer, err
-	}
-	s := r.Records.Last()
-	if p.Quorum { // or is about to have one
-		if s, err = r.awaitRecords(ctx); err != nil {
-			return answer, err
-		}
-		for _, name := range q.Off {
-			if err := hosts.CheckSilent(s, name); err != nil {
-				return answer, err
-			}
+// check adds the checks for the steps after the confirmation, and returns the risk of all steps.
+func check(s fork.Sight, v fork.Verdict, q client.DeadRequest) (risk string, _ error) {
+	for _, name := range q.Off {
+		if err := hosts.CheckSilent(s.Records, name); v.Quorum && err != nil {
+			return "", err
 		}
 	}
-	answer = client.Rescue{Continued: client.Continued{Quorum: p.Quorum, Unconfirmed: p.Unconfirmed}, Risk: p.Risk, VMs: r.forecast(ctx, s, q.Off, p.Quorum)}
-	if !slices.ContainsFunc(answer.VMs, func(o client.Forecast) bool { return o.Fate == client.FateStale }) || !q.FromStale {
-		return answer, nil
+	if !slices.ContainsFunc(v.VMs, func(o client.Forecast) bool { return o.Fate == client.FateStale }) || !q.FromStale {
+		return v.Risk, nil
 	}
-	if answer.Risk == "" {
-		answer.Risk = "A VM that starts from a stale copy runs twice if its old server is still on. Check that it is really off"
-	}
+	risk = cmp.Or(v.Risk, "A VM that starts from a stale copy runs twice if its old server is still on. Check that it is really off")
 	if !q.AcceptRisk && !q.DryRun {
-		return answer, member.RiskError(answer.Risk)
+		return risk, fork.RiskError(risk)
 	}
-	return answer, r.Member.CheckSilentOnLAN(q.Off)
+	return risk, s.CheckSilentOnLAN(q.Off)
 }
 
-func (r *Rescuer) awaitRecords(ctx context.Context) (s *registry.Snapshot, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*local.FindTime)
-	defer cancel()
-	err = r.Records.Retry(ctx, func(_ *etcd.Client, now *registry.Snapshot) error { s = now; return nil })
-	return s, err
+// StartStale starts a VM from a host's stale copies, or says what that would lose.
+func (r *Rescuer) StartStale(ctx context.Context, vm string, q client.StaleStartRequest) (client.StaleStart, error) {
+	return r.Drives.StartStale(ctx, vm, q, r.Forks.BranchOff)
 }
 
 // change changes a host's record, and retries while that conflicts with the daemons' own writes.
@@ -153,7 +129,7 @@ func (r *Rescuer) markDead(ctx context.Context, q client.DeadRequest) error {
 // endMaintenance ends the maintenance of each server that the forecasts need for a VM.
 func (r *Rescuer) endMaintenance(ctx context.Context, forecasts []client.Forecast) error {
 	for _, h := range r.Records.Last().Nodes {
-		if needed := slices.ContainsFunc(forecasts, func(o client.Forecast) bool { return o.Host == h.Name && o.Fate != client.FateRuns }); needed && isInMaintenance(h) {
+		if needed := slices.ContainsFunc(forecasts, func(o client.Forecast) bool { return o.Host == h.Name && o.Fate != client.FateRuns }); needed && fork.IsInMaintenance(h) {
 			if err := r.change(ctx, h.Name, client.NodeChange{Evacuation: new(""), Cordoned: new(false)}); err != nil {
 				return err
 			}
@@ -161,8 +137,6 @@ func (r *Rescuer) endMaintenance(ctx context.Context, forecasts []client.Forecas
 	}
 	return nil
 }
-
-func isInMaintenance(h client.Node) bool { return h.Evacuation != "" || h.Cordoned || h.Leaving() }
 
 var errUndecided = errors.New("the cluster has not decided yet: run the command again")
 
@@ -175,13 +149,13 @@ func (r *Rescuer) start(ctx context.Context, o client.Forecast, off []string) cl
 		if !exists {
 			return api.NotFound("VM", o.VM)
 		}
-		switch now := r.forecastOf(s, v, off, true, false); {
+		switch now := r.SightOf(s).Forecast(v, off, nil); {
 		case now.Fate == client.FateContinues, now.Fate == client.FateStale && s.Claims[v.Name].Reserved, r.isUnreported(s, v):
 			return errUndecided
 		case now.Fate == client.FateStale:
 			o = now
 			o.Text = "boots from the copy on " + now.Host + ", which was last written at " + observe.WrittenAt(s.Storage[now.Host].VMs[v.Name].Written) + "; a newer copy is set aside when it returns"
-			_, err := r.Drives.StartStale(ctx, v.Name, client.StaleStartRequest{Host: now.Host, AcceptLoss: true})
+			_, err := r.StartStale(ctx, v.Name, client.StaleStartRequest{Host: now.Host, AcceptLoss: true})
 			if failure := new(client.Failure); errors.As(err, failure) && failure.Code != http.StatusNotFound {
 				return errors.New(err.Error()) // drop the error's type so that Retry continues: the records may still list a copy that has ended
 			}

@@ -17,6 +17,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fork"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
@@ -28,8 +29,6 @@ const Route = "roll-call"
 
 const (
 	answerTime = 2 * time.Second
-	// CallLife is how long an incoming call counts as an answer, for a machine that can't be called back, such as a witness.
-	CallLife = 4 * time.Second
 	// maxCallers limits how many such machines are remembered.
 	maxCallers = 32
 )
@@ -135,7 +134,7 @@ func (c *Caller) Ask(ctx context.Context, self split.Standing, servers []Server)
 func (c *Caller) Callers() map[string]split.Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.calls, func(_ string, h recentCall) bool { return time.Since(h.at) > CallLife })
+	maps.DeleteFunc(c.calls, func(_ string, h recentCall) bool { return time.Since(h.at) > fork.CallLife })
 	recent := map[string]split.Report{}
 	for key, h := range c.calls {
 		recent[key] = h.Report
@@ -144,9 +143,6 @@ func (c *Caller) Callers() map[string]split.Report {
 }
 
 func (c *Caller) ask(ctx context.Context, self split.Standing, to Server) (r split.Report, answered bool) {
-	if to.Older && !to.Removed {
-		return c.askOlder(ctx, self, to.Machine)
-	}
 	q := call{Standing: self, Vouchers: map[string][]byte{}}
 	for _, o := range c.records.Last().Origins {
 		q.Vouchers[o.Cluster] = o.Voucher
@@ -178,27 +174,6 @@ func (c *Caller) ask(ctx context.Context, self split.Standing, to Server) (r spl
 		}
 	}
 	return r, true
-}
-
-// askOlder reads what it can from the etcd of a server whose release has no roll call. That needs a quorum there.
-func (c *Caller) askOlder(ctx context.Context, self split.Standing, to keyring.Machine) (r split.Report, answered bool) {
-	url, hasURL := local.EtcdURLOf(client.Node{Join: to.Join})
-	cfg := c.records.Settings().EtcdConfig(c.local.State)
-	cfg.Endpoints, cfg.Guard = []string{url}, ""
-	theirs, err := c.local.System.Etcd().Dial(cfg)
-	if err != nil {
-		return r, false
-	}
-	defer theirs.Close()
-	s, unread := theirs.Load(ctx)
-	members, err := theirs.Members(ctx)
-	if !hasURL || unread != nil || err != nil {
-		return r, false
-	}
-	h, _ := s.Node(to.Name)
-	r.Standing = split.Standing{Name: to.Name, History: keyring.HistoryOf(s), Revision: s.Revision, Member: h.Member, Quorum: true, Seats: SeatsOf(members), Round: -1,
-		VMs: VMsOf(s, func(vm string) bool { return s.Copies[vm][s.Claims[vm].Node].Alive })}
-	return r, r.History.Related(self.History)
 }
 
 // Answer serves Route.

@@ -88,7 +88,7 @@ func (rp *Reporter) waitingDetail(cl registry.Claim) string {
 	case cl.Reserved:
 		text += ", and " + cl.Node + " holds the tie-breaker, so it has continued alone if it was only cut off"
 	}
-	if a := rp.advice(); a != nil {
+	if a := rp.advisor.Advise(); a != nil {
 		text += ". " + strings.TrimSuffix(a.String(), ".")
 	}
 	return text

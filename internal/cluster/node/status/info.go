@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/node/advice"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/planner"
 	"tandem/internal/cluster/node/processes"
@@ -29,14 +30,14 @@ type Reporter struct {
 	table   *processes.Table
 	health  *health.Monitor
 	Hub     *api.Hub
-	Advise  func() *client.Advice // may be nil
+	advisor advice.Advisor
 
 	published map[string]string // the JSON that was last sent on the event stream, by kind and name
 }
 
 // NewReporter connects a Reporter to the parts that it uses.
-func NewReporter(rc *records.Records, pl *planner.Planner, table *processes.Table, hm *health.Monitor, hub *api.Hub) *Reporter {
-	return &Reporter{records: rc, planner: pl, table: table, health: hm, Hub: hub, published: map[string]string{}}
+func NewReporter(rc *records.Records, pl *planner.Planner, table *processes.Table, hm *health.Monitor, hub *api.Hub, advisor advice.Advisor) *Reporter {
+	return &Reporter{records: rc, planner: pl, table: table, health: hm, Hub: hub, advisor: advisor, published: map[string]string{}}
 }
 
 func addBackup(i *client.VMInfo, c *client.CopyInfo) {
@@ -63,16 +64,9 @@ func (rp *Reporter) DaemonInfo() client.Info {
 			i.Trouble = err.Error()
 		}
 		i.Conditions = rp.health.Conditions(i.Trouble)
-		i.Advice = rp.advice()
+		i.Advice = rp.advisor.Advise()
 	}
 	return i
-}
-
-func (rp *Reporter) advice() *client.Advice {
-	if rp.Advise == nil {
-		return nil
-	}
-	return rp.Advise()
 }
 
 // Nodes describes the hosts and the witnesses.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"os"
 	"slices"
 	"time"
 
@@ -63,11 +62,11 @@ func (ct *Controller) carryOut(ctx context.Context, a tiebreak.Action, other str
 		return ct.dir.Forget(a.VM)
 	case tiebreak.NoteLeftBehind:
 		ct.Local.Log.Warn("the primary's server is only cut off, so this backup falls behind", "vm", a.VM, "host", other)
-		return os.WriteFile(ct.leftBehindFile(a.VM), nil, 0o600)
+		return ct.Table.NoteLeftBehind(a.VM)
 	case tiebreak.Continue:
 		ctx, cancel := context.WithTimeout(ctx, continueTime)
 		defer cancel()
-		return ct.ContinueWithout(ctx, other)
+		return ct.Forks.ContinueWithout(ctx, other)
 	default:
 		return ct.write(ctx, a)
 	}
@@ -133,7 +132,7 @@ func (ct *Controller) write(ctx context.Context, a tiebreak.Action) error {
 
 func (ct *Controller) endBackup(ctx context.Context, c *etcd.Client, a tiebreak.Action) error {
 	p, runs := ct.Table.ReplicaOf(a.VM)
-	if !runs || !ct.IsLeftBehind(a.VM) {
+	if !runs || !ct.Table.IsLeftBehind(a.VM) {
 		return nil
 	}
 	ct.Records.Complain(ctx, c, a.VM, "the backup is ended, because "+a.Claim.Node+" was still running after they had lost each other, and may have acknowledged later writes")
@@ -159,5 +158,5 @@ func (ct *Controller) fork(ctx context.Context, c *etcd.Client, s *registry.Snap
 			return etcd.ErrChanged // the planner would boot the VM from these disks until this server has reported them as stale
 		}
 	}
-	return c.AddFork(ctx, s, v, registry.Fork{Claims: ct.SurvivingClaims(vm, cl)})
+	return c.AddFork(ctx, s, v, ct.Forks.ForkAt(vm, cl))
 }

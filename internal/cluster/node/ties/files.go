@@ -46,6 +46,7 @@ func (ct *Controller) Load() error {
 	ct.saved.Holds = readJSON[map[string]tiebreak.Hold](filepath.Join(ct.Local.Run, heldFile))
 	ct.saved.LastOrder = readJSON[registry.FenceOrder](filepath.Join(ct.Local.State, lastOrderFile))
 	ct.Health.SetFenceOrder(ct.saved.LastOrder)
+	ct.Health.SetFencing(ct.saved.Order != 0)
 	if err := errors.Join(os.MkdirAll(string(ct.dir), 0o755), os.Chmod(string(ct.dir), 0o755), atomicfile.SyncDir(ct.Local.State)); err != nil {
 		return err
 	}

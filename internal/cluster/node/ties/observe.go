@@ -4,8 +4,6 @@ package ties
 
 import (
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -102,7 +100,7 @@ func (ct *Controller) look() tiebreak.Sight {
 	sight.Echo = ct.timeOf(ct.Health.AliveAt(other.Name))
 	for _, p := range copies {
 		r := reports[p.Token]
-		c := tiebreak.Copy{VM: p.VM, Token: p.Token, State: max(states[r.status.State], tiebreak.Busy), Epoch: r.status.Epoch, LeftBehind: ct.IsLeftBehind(p.VM)}
+		c := tiebreak.Copy{VM: p.VM, Token: p.Token, State: max(states[r.status.State], tiebreak.Busy), Epoch: r.status.Epoch, LeftBehind: ct.Table.IsLeftBehind(p.VM)}
 		c.PeerTimeout = tiebreak.Time(hungTimes * p.Status.Timers.Timeout)
 		cl := ct.Records.Last().Claims[p.VM]
 		c.Yields = cl.Reserved && cl.Owner != p.Token
@@ -154,17 +152,6 @@ func (ct *Controller) targetDevice() tiebreak.Device {
 		ct.saved.Device = d
 	}
 	return tiebreak.Device{Ready: ready, Cuts: tiebreak.Time(d.Times().Cuts), Confirms: tiebreak.Time(d.Times().Confirms)}
-}
-
-// leftBehindFile exists once the VM's backup was left behind. It is removed together with the other notes of the VM's process.
-func (ct *Controller) leftBehindFile(vm string) string {
-	return filepath.Join(ct.Local.Run, local.NotesDir, vm, "left-behind")
-}
-
-// IsLeftBehind reports whether a VM's backup on this host must not take over, because its primary has most likely continued.
-func (ct *Controller) IsLeftBehind(vm string) bool {
-	_, err := os.Stat(ct.leftBehindFile(vm))
-	return err == nil
 }
 
 // recordsOf returns what the tie-breaker needs of the records.

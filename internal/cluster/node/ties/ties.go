@@ -33,14 +33,19 @@ import (
 
 // Parts are those of the daemon that a Controller uses.
 type Parts struct {
-	Local           *local.Host
-	Records         *records.Records
-	Peers           *peers.Peers
-	Table           *processes.Table
-	Health          *health.Monitor
-	Devices         *fencing.Devices
-	ContinueWithout func(ctx context.Context, server string) error
-	SurvivingClaims func(vm string, cl registry.Claim) []registry.Claim
+	Local   *local.Host
+	Records *records.Records
+	Peers   *peers.Peers
+	Table   *processes.Table
+	Health  *health.Monitor
+	Devices *fencing.Devices
+	Forks   Forks
+}
+
+// Forks is what the tie-breaker needs of package forks.
+type Forks interface {
+	ContinueWithout(ctx context.Context, fenced string) error
+	ForkAt(vm string, cl registry.Claim) registry.Fork
 }
 
 // Controller runs this server's tiebreak.Server.
@@ -103,6 +108,7 @@ func (ct *Controller) stepLocked(event func(*tiebreak.Server, tiebreak.Time)) er
 	event(ct.server, now)
 	defer ct.stepped.Raise()
 	ct.saved.SavedState = ct.server.SavedState()
+	ct.Health.SetFencing(ct.saved.Order != 0)
 	return ct.store()
 }
 
@@ -179,11 +185,4 @@ func (ct *Controller) mayHandOver(vm string) bool {
 	ct.mu.Lock()
 	defer ct.mu.Unlock()
 	return ct.server.MayHandOver(vm)
-}
-
-// IsFencing reports whether an order to switch the other server off is under way.
-func (ct *Controller) IsFencing() bool {
-	ct.mu.Lock()
-	defer ct.mu.Unlock()
-	return ct.saved.Order != 0
 }

@@ -25,11 +25,18 @@ import (
 	"tandem/internal/host/site"
 )
 
+// plainForks knows of no copy that is waiting.
+type plainForks struct{ Forks }
+
+func (plainForks) ForkAt(_ string, cl registry.Claim) registry.Fork {
+	return registry.Fork{Claims: []registry.Claim{cl}}
+}
+
 func newController(t *testing.T, name string) *Controller {
 	lh := &local.Host{Options: local.Options{State: t.TempDir(), Run: t.TempDir(), Log: slog.New(slog.DiscardHandler), System: system.Linux{}}}
 	rc := records.NewRecords(lh)
 	rc.SetSettings(&local.Settings{Name: name})
-	return NewController(Parts{SurvivingClaims: func(_ string, cl registry.Claim) []registry.Claim { return []registry.Claim{cl} }, Local: lh, Records: rc, Table: processes.NewTable(lh, rc, nil, nil), Health: health.NewMonitor(lh, rc)})
+	return NewController(Parts{Forks: plainForks{}, Local: lh, Records: rc, Table: processes.NewTable(lh, rc, nil, nil), Health: health.NewMonitor(lh, rc)})
 }
 
 // A daemon of release 0.9 has left the holds, asks without a term, and answers without one. All formats are as it knows them.

@@ -101,7 +101,7 @@ func TestNewestLeftover(t *testing.T) {
 
 // A stream can't make a VM boot a file of the host, or use a disk that exists.
 func TestHostileDefinition(t *testing.T) {
-	cache, sum := bootfiles.NewCache(&local.Host{Options: local.Options{State: "/state"}}, nil, nil), strings.Repeat("a", 64)
+	cache, sum := bootfiles.NewCache(&local.Host{Options: local.Options{State: "/state"}}, nil, nil, nil), strings.Repeat("a", 64)
 	imported := func(s client.Spec) (*snapshots.Definition, error) {
 		b, err := json.Marshal(snapshots.Definition{Spec: s})
 		if err != nil {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package member
+package forks
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fork"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/rollcall"
 	"tandem/internal/cluster/registry"
@@ -32,8 +33,8 @@ const (
 
 // OriginsOf returns the origins for a backup of the given records: their own cluster, and the clusters that it was recovered
 // from.
-func (mb *Member) OriginsOf(s *registry.Snapshot) []client.Origin {
-	own := client.Origin{Cluster: s.Identity.ID, Voucher: mb.keyring.Vouch(s.Identity.ID), At: keyring.HistoryOf(s).Decided}
+func (ct *Controller) OriginsOf(s *registry.Snapshot) []client.Origin {
+	own := client.Origin{Cluster: s.Identity.ID, Voucher: ct.Keyring.Vouch(s.Identity.ID), At: keyring.HistoryOf(s).Decided}
 	for _, h := range s.Nodes {
 		if h.MachineKey != "" {
 			own.Machines = append(own.Machines, keyring.MachineOf(h))
@@ -44,30 +45,30 @@ func (mb *Member) OriginsOf(s *registry.Snapshot) []client.Origin {
 }
 
 // Succeed makes this cluster the successor of a backup's origins. It is called before the backup's VMs are recovered.
-func (mb *Member) Succeed(ctx context.Context, q client.SucceedRequest) (answer client.Succeeded, err error) {
+func (ct *Controller) Succeed(ctx context.Context, q client.SucceedRequest) (answer client.Succeeded, err error) {
 	if err := checkOrigins(q.Origins); err != nil {
 		return answer, err
 	}
-	c, s, err := mb.records.Load(ctx)
-	if err != nil || !mb.records.Settings().Embedded {
+	c, s, err := ct.Records.Load(ctx)
+	if err != nil || !ct.Records.Settings().Embedded {
 		return answer, err
 	}
-	next, decided := s.Clone(), decidedAfter(keyring.HistoryOf(s).Decided)
+	next, decided := s.Clone(), fork.DecidedAfter(time.Now(), keyring.HistoryOf(s).Decided)
 	next.Origins = slices.Clone(s.Origins)
-	for _, o := range mb.withSuccessors(q.Origins) {
-		decided = slices.MaxFunc([]time.Time{decided, decidedAfter(o.At)}, time.Time.Compare)
+	for _, o := range ct.withSuccessors(q.Origins) {
+		decided = slices.MaxFunc([]time.Time{decided, fork.DecidedAfter(time.Now(), o.At)}, time.Time.Compare)
 		if !keyring.HistoryOf(next).Covers(o.Cluster) {
-			next.Origins = append(next.Origins, mb.withOwnKnowledge(o))
+			next.Origins = append(next.Origins, ct.withOwnKnowledge(o))
 		}
 	}
 	added := next.Origins[len(s.Origins):]
-	if err := mb.checkOldServers(ctx, keyring.HistoryOf(s), added); err != nil && !q.Force {
+	if err := ct.checkOldServers(ctx, keyring.HistoryOf(s), added); err != nil && !q.Force {
 		return answer, err
 	}
-	mb.rollCalls.forkMu.Lock()
-	defer mb.rollCalls.forkMu.Unlock()
+	ct.turn.Lock()
+	defer ct.turn.Unlock()
 	if len(added) > 0 {
-		mb.allowStarts(false) // until the old machines have been asked
+		ct.step((*fork.Machine).Hold) // until the old machines have been asked
 	}
 	for _, o := range added {
 		o.At = decided
@@ -75,29 +76,22 @@ func (mb *Member) Succeed(ctx context.Context, q client.SucceedRequest) (answer 
 			return answer, err
 		}
 	}
-	if _, s, err = mb.records.Load(ctx); err != nil {
+	if _, s, err = ct.Records.Load(ctx); err != nil {
 		return answer, err
 	}
-	mb.DumpNow()
-	if err := mb.noteRecords(s); err != nil {
+	if err := ct.Member.Publish(s); err != nil {
 		return answer, err
 	}
-	for _, server := range mb.caller.Servers(mb.history()) {
+	for _, server := range ct.Member.Caller.Servers(ct.Member.History()) {
 		switch {
 		case server.Removed || server.Cluster == s.Identity.ID:
-		case server.Stranger || server.Older:
+		case server.Stranger:
 			answer.Strangers = append(answer.Strangers, server.Name)
 		default:
 			answer.Rejoin = append(answer.Rejoin, server.Name)
 		}
 	}
 	return answer, nil
-}
-
-// decidedAfter returns the time for an operator's decision. The result is later than the earlier decision, even if this host's
-// clock is behind.
-func decidedAfter(earlier time.Time) time.Time {
-	return slices.MaxFunc([]time.Time{time.Now().UTC(), earlier.Add(time.Nanosecond)}, time.Time.Compare)
 }
 
 func checkOrigins(origins []client.Origin) error {
@@ -117,19 +111,19 @@ func checkOrigins(origins []client.Origin) error {
 
 // withSuccessors adds the clusters that this host has been in, and that were recovered from one of a backup's origins. The backup
 // may be older than those clusters, but they have the same VMs, and the old machines now belong to them.
-func (mb *Member) withSuccessors(origins []client.Origin) []client.Origin {
+func (ct *Controller) withSuccessors(origins []client.Origin) []client.Origin {
 	all := slices.Clone(origins)
-	for _, m := range mb.keyring.State().Machines {
+	for _, m := range ct.Keyring.State().Machines {
 		if slices.ContainsFunc(origins, func(o client.Origin) bool { return slices.Contains(m.Origins, o.Cluster) }) {
-			all = append(all, client.Origin{Cluster: m.Cluster, Voucher: mb.keyring.Vouch(m.Cluster)})
+			all = append(all, client.Origin{Cluster: m.Cluster, Voucher: ct.Keyring.Vouch(m.Cluster)})
 		}
 	}
 	return all
 }
 
 // withOwnKnowledge updates the machines of an origin with what this host has seen in that cluster since the backup.
-func (mb *Member) withOwnKnowledge(o client.Origin) client.Origin {
-	state := mb.keyring.State()
+func (ct *Controller) withOwnKnowledge(o client.Origin) client.Origin {
+	state := ct.Keyring.State()
 	o.Machines = slices.DeleteFunc(slices.Clone(o.Machines), func(m client.Machine) bool { _, known := state.Find(m.Key); return known })
 	for _, m := range state.Machines {
 		if m.Cluster == o.Cluster && m.Key != "" && !m.Removed {
@@ -140,13 +134,13 @@ func (mb *Member) withOwnKnowledge(o client.Origin) client.Origin {
 }
 
 // checkOldServers refuses a recovery that would end an old cluster which is still running.
-func (mb *Member) checkOldServers(ctx context.Context, own split.History, added []client.Origin) error {
-	asking := split.Standing{Name: mb.records.Self(), History: split.History{Cluster: own.Cluster}}
+func (ct *Controller) checkOldServers(ctx context.Context, own split.History, added []client.Origin) error {
+	asking := split.Standing{Name: ct.Records.Self(), History: split.History{Cluster: own.Cluster}}
 	for _, o := range added {
 		asking.History.Origins = append(asking.History.Origins, o.Cluster)
 	}
-	servers := slices.DeleteFunc(mb.caller.Servers(asking.History), func(s rollcall.Server) bool { return s.Removed || own.Covers(s.Cluster) })
-	for _, r := range mb.caller.Ask(ctx, asking, servers) {
+	servers := slices.DeleteFunc(ct.Member.Caller.Servers(asking.History), func(s rollcall.Server) bool { return s.Removed || own.Covers(s.Cluster) })
+	for _, r := range ct.Member.Caller.Ask(ctx, asking, servers) {
 		if r.Relation == split.Known && !r.Witness && r.Revision > 0 {
 			return api.Refuse("%s is up, and still has the old cluster, which may have newer disks: run tandem status there, and join this host to it. "+
 				"With --force, %[1]s ends its VMs and joins this cluster", r.Name)
@@ -156,7 +150,7 @@ func (mb *Member) checkOldServers(ctx context.Context, own split.History, added 
 }
 
 // ForgetOld stops waiting for a machine of an old cluster. It reports whether an origin had a machine of that name.
-func (mb *Member) ForgetOld(ctx context.Context, c *etcd.Client, s *registry.Snapshot, name string) (found bool, _ error) {
+func (ct *Controller) ForgetOld(ctx context.Context, c *etcd.Client, s *registry.Snapshot, name string) (found bool, _ error) {
 	for _, o := range s.Origins {
 		if rest := slices.DeleteFunc(slices.Clone(o.Machines), func(m client.Machine) bool { return m.Name == name }); len(rest) < len(o.Machines) {
 			found, o.Machines = true, rest

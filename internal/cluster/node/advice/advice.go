@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package rescue
+// Package advice says what an operator should do first in an emergency.
+package advice
 
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -12,14 +14,34 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fork"
 	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/node/keyring"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/split"
 )
 
+// Advisor has the parts of the daemon that the advice rests on.
+type Advisor struct {
+	Local   *local.Host
+	Records *records.Records
+	Keyring *keyring.Keyring
+	Table   *processes.Table
+	Health  *health.Monitor
+}
+
+// SightOf returns what a forecast needs, for records that are current.
+func (r Advisor) SightOf(s *registry.Snapshot) fork.Sight {
+	return fork.Sight{Self: split.Standing{Name: r.Records.Self()}, Quorum: true, Records: s, Copies: r.Table.Copies()}
+}
+
 // Advise returns what an operator should do first, or nil. It does not block.
-func (r *Rescuer) Advise() *client.Advice {
+func (r Advisor) Advise() *client.Advice {
 	set, trouble := r.Records.Settings(), r.Records.Trouble()
 	lacksQuorum := r.Records.Obstacle() == nil && (r.Records.Client() == nil || records.Silent(trouble))
 	var a *client.Advice
@@ -45,11 +67,12 @@ func (r *Rescuer) Advise() *client.Advice {
 }
 
 // unservedVMs lists the VMs that should run, and that are served neither by this host nor by a host that it can hear.
-func (r *Rescuer) unservedVMs(s *registry.Snapshot) (vms []string) {
+func (r Advisor) unservedVMs(s *registry.Snapshot) (vms []string) {
+	sight := r.SightOf(s)
 	for _, v := range s.VMs {
-		p, here := r.Table.ReplicaOf(v.Name)
-		isServed := here && (serves(p) || hearsPrimary(p)) || slices.Contains(r.Records.Split().Served, v.Name)
-		if shouldRun(s, v) && !isServed {
+		c, _ := sight.Copy(v.Name)
+		isServed := c.Serves() || c.HearsPrimary() || slices.Contains(r.Records.Split().Served, v.Name)
+		if fork.ShouldRun(s, v) && !isServed {
 			vms = append(vms, v.Name)
 		}
 	}
@@ -57,9 +80,10 @@ func (r *Rescuer) unservedVMs(s *registry.Snapshot) (vms []string) {
 }
 
 // silentMachines lists the machines that don't answer, and that this host needs for a quorum or that may be running its VMs.
-func (r *Rescuer) silentMachines(s *registry.Snapshot) (names []string) {
+func (r Advisor) silentMachines(s *registry.Snapshot) (names []string) {
 	for _, h := range s.Nodes {
-		matters := h.Dead == "" || r.Member.HasSeat(h.Name) || !r.Member.HasLog()
+		hasSeat := slices.ContainsFunc(r.Keyring.State().Seats, func(at split.Seat) bool { return at.Name == h.Name })
+		matters := h.Dead == "" || hasSeat || !etcd.Begun(filepath.Join(r.Local.State, local.EtcdDir))
 		answers := slices.Contains(r.Records.Split().Heard, h.Name) || r.Records.Votes().Answers[h.Name]
 		if h.Name != r.Records.Self() && matters && !answers {
 			names = append(names, h.Name)
@@ -69,15 +93,15 @@ func (r *Rescuer) silentMachines(s *registry.Snapshot) (names []string) {
 }
 
 // adviseAlone returns the advice for a server that has no quorum.
-func (r *Rescuer) adviseAlone() *client.Advice {
+func (r Advisor) adviseAlone() *client.Advice {
 	s := r.Records.Last()
 	silent, unserved := r.silentMachines(s), r.unservedVMs(s)
-	switch seen := r.Member.SeenOnLAN(silent); {
+	switch seen := r.Health.SeenOnLAN(silent); {
 	case len(s.Nodes) == 0:
 		return nil
 	case len(silent) == 0:
 		return r.noteServed(&client.Advice{Down: unserved, Text: "All machines answer, but this host has no quorum with them. If that lasts for more than a minute, run tandem doctor on each."})
-	case r.Table.IsFencing():
+	case r.Health.IsFencing():
 		return &client.Advice{Down: unserved, Text: "tandem is switching " + r.Health.FenceOrder().Host + " off through its fence device. Ask again in half a minute."}
 	case len(seen) > 0 && r.Health.JustLostEtcd(time.Now()): // those answers may be from before the failure
 		return justLost(nil, silent)
@@ -96,14 +120,13 @@ func (r *Rescuer) adviseAlone() *client.Advice {
 }
 
 // noteServed puts the VMs that this host still serves at the beginning of the advice.
-func (r *Rescuer) noteServed(a *client.Advice) *client.Advice {
+func (r Advisor) noteServed(a *client.Advice) *client.Advice {
 	var vms []string
-	for _, p := range r.Table.Replicas() {
-		if serves(p) {
+	for _, p := range r.Table.Copies() {
+		if p.Serves() {
 			vms = append(vms, p.VM)
 		}
 	}
-	slices.Sort(vms)
 	if len(vms) > 0 {
 		a.Text = "This host serves " + strings.Join(vms, ", ") + ". " + a.Text
 	}
@@ -125,7 +148,7 @@ func confirmOff(down, silent []string) *client.Advice {
 }
 
 // adviseWithRecords returns the advice for the first VM that is down, and prefers advice that has a command.
-func (r *Rescuer) adviseWithRecords(view *judge.View) (a *client.Advice) {
+func (r Advisor) adviseWithRecords(view *judge.View) (a *client.Advice) {
 	var down []string
 	for _, i := range view.VMs {
 		if !judge.IsDown(&i) {
@@ -144,7 +167,7 @@ func (r *Rescuer) adviseWithRecords(view *judge.View) (a *client.Advice) {
 	return a
 }
 
-func (r *Rescuer) adviseOn(i client.VMInfo) *client.Advice {
+func (r Advisor) adviseOn(i client.VMInfo) *client.Advice {
 	if i.Conditions.Has(condition.NotRunning) || i.Conditions.Has(condition.WaitsForProof) {
 		if a := r.adviseStart(r.Records.Newest(), i.VM); a != nil {
 			return a
@@ -155,8 +178,9 @@ func (r *Rescuer) adviseOn(i client.VMInfo) *client.Advice {
 }
 
 // adviseStart returns nil if neither a lost server, nor stale disks, nor maintenance keep a VM from running.
-func (r *Rescuer) adviseStart(s *registry.Snapshot, v client.VM) *client.Advice {
-	left := r.serversLeft(s, nil, true)
+func (r Advisor) adviseStart(s *registry.Snapshot, v client.VM) *client.Advice {
+	sight := r.SightOf(s)
+	left := sight.ServersLeft(nil)
 	var lost []string
 	unconfirmed := r.Records.Split().Behind != ""
 	for _, h := range s.Nodes {
@@ -164,16 +188,16 @@ func (r *Rescuer) adviseStart(s *registry.Snapshot, v client.VM) *client.Advice 
 			lost, unconfirmed = append(lost, h.Name), unconfirmed || h.Dead == ""
 		}
 	}
-	o := r.forecastOf(s, v, lost, true, false)
+	o := sight.Forecast(v, lost, nil)
 	host, _ := s.Node(o.Host)
-	switch seen := r.Member.SeenOnLAN(lost); {
+	switch seen := r.Health.SeenOnLAN(lost); {
 	case len(seen) > 0:
 		return stillOn(seen)
 	case slices.ContainsFunc(lost, func(name string) bool { return slices.Contains(r.Records.Split().Heard, name) }):
 		return &client.Advice{Text: "A server that was away is rejoining. Ask again in a minute."}
 	case o.Fate == client.FateWaits:
 		return &client.Advice{Text: v.Name + " " + o.Text + "."}
-	case len(lost) > 0 && (unconfirmed || o.Fate == client.FateStale && isInMaintenance(host)):
+	case len(lost) > 0 && (unconfirmed || o.Fate == client.FateStale && fork.IsInMaintenance(host)):
 		return confirmOff(nil, lost)
 	case o.Fate == client.FateStale:
 		why := "No copy of its disks is known to be current."
@@ -183,7 +207,7 @@ func (r *Rescuer) adviseStart(s *registry.Snapshot, v client.VM) *client.Advice 
 		return &client.Advice{Command: fmt.Sprintf("tandem start %s --from-stale %s --yes", v.Name, o.Host),
 			Text: fmt.Sprintf("%s The newest copy at hand is on %s, and was last written at %s. To lose all later writes and continue from it, run",
 				why, o.Host, observe.WrittenAt(s.Storage[o.Host].VMs[v.Name].Written))}
-	case o.Fate == client.FateRestarts && isInMaintenance(host):
+	case o.Fate == client.FateRestarts && fork.IsInMaintenance(host):
 		return &client.Advice{Command: "tandem cluster restore " + o.Host, Text: "Only " + o.Host + " could run it, and is in maintenance. To end that, run"}
 	}
 	return nil

@@ -1,0 +1,227 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package forks runs this host's fork.Machine. It tells the machine what the host sees, stores its state, and carries out its actions.
+// All decisions are the machine's.
+package forks
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"tandem/internal/base/atomicfile"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fork"
+	"tandem/internal/cluster/node/disks"
+	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/node/keyring"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/member"
+	"tandem/internal/cluster/node/processes"
+	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/rollcall"
+	"tandem/internal/cluster/registry"
+)
+
+// Parts are those of the daemon that a Controller uses.
+type Parts struct {
+	Local   *local.Host
+	Records *records.Records
+	Keyring *keyring.Keyring
+	Member  *member.Member
+	Table   *processes.Table
+	Health  *health.Monitor
+	Storage *disks.Storage
+}
+
+// Controller runs the machine. Three kinds of goroutine call it: the one that starts the member, the daemon's controllers, and requests.
+type Controller struct {
+	Parts
+
+	turn   sync.Mutex // is held by a request, and while a roll call is acted on; the goroutine that starts the member needs none
+	forked chan error // gets the outcome of each fork that has needed a restart
+
+	mu      sync.Mutex
+	machine *fork.Machine
+
+	fileMu sync.Mutex // is held while local.ForkFile is replaced
+	stored []byte
+}
+
+// NewController connects a Controller to the parts that it uses.
+func NewController(p Parts) *Controller {
+	return &Controller{Parts: p, machine: fork.New(time.Now(), fork.Saved{}), forked: make(chan error, 1), stored: []byte("{}")}
+}
+
+func (ct *Controller) path(names ...string) string {
+	return filepath.Join(ct.Local.State, filepath.Join(names...))
+}
+
+// Load reads what an earlier daemon has left, and undoes what it has left half done.
+func (ct *Controller) Load(ctx context.Context) error {
+	// Release 0.10 has stored a fork beside the log, and an empty file for a member that was being filled.
+	recorded, filling := ct.path(local.EtcdDir, local.ForkFile), ct.path("etcd.filling")
+	var saved fork.Saved
+	if err := cmp.Or(readJSON(ct.path(local.ForkFile), &saved), readJSON(recorded, &saved.Fork)); err != nil {
+		return err
+	}
+	ct.stored = nil
+	if _, err := os.Stat(filling); err == nil {
+		saved.Fork = &fork.Fork{Unfilled: true}
+	}
+	ct.machine = fork.New(time.Now(), saved)
+	if saved.Fork == nil {
+		ct.stored, _ = json.Marshal(saved) // it has nothing that could fail
+		return nil
+	}
+	if err := ct.store(); err != nil {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(recorded), os.RemoveAll(filling), atomicfile.SyncDir(ct.Local.State)); err != nil {
+		return err
+	}
+	return ct.run(ctx, nil, ct.machine.Resume())
+}
+
+func readJSON(path string, to any) error {
+	text, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(text, to)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return unrecorded(err, path)
+	}
+	return nil
+}
+
+func unrecorded(err error, path string) error {
+	return fmt.Errorf("record that this host has continued alone: %w; remove the cause, or else delete %s and copy the other servers' disks before they rejoin", err, path)
+}
+
+// step calls the machine. It waits for nothing, so that the status can always ask.
+func (ct *Controller) step(event func(*fork.Machine)) {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	event(ct.machine)
+}
+
+// store writes the machine's state if it has changed.
+func (ct *Controller) store() error {
+	ct.fileMu.Lock()
+	defer ct.fileMu.Unlock()
+	var text []byte
+	ct.step(func(m *fork.Machine) { text, _ = json.Marshal(m.Saved()) }) // it has nothing that could fail
+	if bytes.Equal(text, ct.stored) {
+		return nil
+	}
+	if err := etcd.WriteFile(ct.path(local.ForkFile), text, 0o600); err != nil {
+		return err
+	}
+	ct.stored = text
+	return nil
+}
+
+// run carries out actions in their order until one fails. The state is stored before each, and after the last.
+func (ct *Controller) run(ctx context.Context, set *local.Settings, actions []fork.Action) error {
+	w := &work{set: set}
+	defer w.close()
+	for _, a := range actions {
+		err := ct.store()
+		if err == nil || a.Kind == fork.EndCopy { // a copy that must end does so even if the drive is full
+			err = cmp.Or(ct.do(ctx, w, a), err)
+		}
+		if ct.step(func(m *fork.Machine) { m.Done(a, err) }); err != nil && a.Kind != fork.EndCopy {
+			return err
+		}
+	}
+	return ct.store()
+}
+
+// look returns what this host sees without asking anybody.
+func (ct *Controller) look() fork.Sight {
+	s := fork.Sight{Now: time.Now(), Self: ct.Member.Standing(), Removed: ct.Keyring.State().Out, Since: ct.Member.RunningSince(),
+		Records: ct.Records.Last(), WasUp: ct.Records.Seen() != nil, Copies: ct.Table.Copies()}
+	s.Seated = slices.ContainsFunc(ct.Records.Members(), func(m etcd.Member) bool { return m.ID == s.Self.Member })
+	return s
+}
+
+// MayStart reports whether a VM may boot on this server.
+func (ct *Controller) MayStart(vm string) (may bool) {
+	ct.step(func(m *fork.Machine) { may = m.MayStart(vm) })
+	return may || !ct.hasMember()
+}
+
+func (ct *Controller) hasMember() bool {
+	set := ct.Records.Settings()
+	return set != nil && set.Embedded && !set.NoMember
+}
+
+// ForkAt returns the fork to record for a VM whose reservation is overruled.
+func (ct *Controller) ForkAt(vm string, cl registry.Claim) (f registry.Fork) {
+	s := ct.look()
+	ct.step(func(m *fork.Machine) { f = m.ForkAt(s, vm, cl) })
+	return f
+}
+
+// CallRoll makes a roll call while the member runs, and acts on it.
+func (ct *Controller) CallRoll(ctx context.Context) error {
+	if ct.Member.RunningSince().IsZero() || ct.Member.IsBecoming() {
+		return nil
+	}
+	call := ct.ask(ctx)
+	if ctx.Err() != nil || !ct.turn.TryLock() { // a request is under way, which asks the machines itself
+		return nil
+	}
+	defer ct.turn.Unlock()
+	return ct.hear(ctx, call)
+}
+
+func (ct *Controller) ask(ctx context.Context) (call fork.RollCall) {
+	s := ct.look()
+	ct.step(func(m *fork.Machine) { call = m.Call(s) })
+	servers := slices.DeleteFunc(ct.Member.Caller.Servers(s.Self.History), func(server rollcall.Server) bool { return !call.Asks(server.Name, server.Removed) })
+	for _, server := range servers {
+		if !server.Removed {
+			call.Asked = append(call.Asked, server.Name)
+		}
+	}
+	call.Reports = ct.Member.Caller.Ask(ctx, s.Self, servers)
+	return call
+}
+
+func (ct *Controller) hear(ctx context.Context, call fork.RollCall) error {
+	s, was := ct.look(), ct.Records.Split()
+	var actions []fork.Action
+	ct.step(func(m *fork.Machine) {
+		mayStart := m.MayStart("")
+		actions = m.Heard(s, call)
+		if ct.Records.SetSplit(m.Decision()); !mayStart && m.MayStart("") {
+			ct.Local.Kick()
+		}
+	})
+	if now := ct.Records.Split().Split; now != "" && now != was.Split {
+		ct.Local.Log.Error("split brain", "why", now)
+	}
+	return ct.run(ctx, ct.Records.Settings(), actions)
+}
+
+// WatchBackups tells the machine which servers are heard on the clients' network.
+func (ct *Controller) WatchBackups(context.Context) error {
+	s := fork.Sight{Now: time.Now(), Records: ct.Records.Last(), Copies: ct.Table.Copies()}
+	s.Peers = ct.peersOnLAN(s)
+	var before, after []string
+	ct.step(func(m *fork.Machine) { before = m.Saved().Outlived; m.Watch(s); after = m.Saved().Outlived })
+	if len(after) > len(before) {
+		ct.Local.Log.Warn("a primary's server is only cut off, so a backup here may fall behind")
+	}
+	return ct.store()
+}
