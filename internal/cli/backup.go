@@ -39,6 +39,9 @@ func clusterBackup() *cobra.Command {
 				_, err := c.OutOrStdout().Write(text)
 				return err
 			}
+			if err := backupOutput.mayReplace(list[0]); err != nil {
+				return err
+			}
 			if err := atomicfile.Write(list[0], 0o600, text); err != nil {
 				return fmt.Errorf("backup %s: %w; name a file that can be written", list[0], host.Why(err))
 			}

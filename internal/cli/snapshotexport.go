@@ -54,6 +54,9 @@ func exportSnapshotCommand() *cobra.Command {
 			if out.File == "-" {
 				return write(c.OutOrStdout())
 			}
+			if err := exportOutput.mayReplace(out.File); err != nil {
+				return err
+			}
 			if out.Bytes, err = writeWhole(out.File, write); err != nil {
 				return fmt.Errorf("export to %s: %w", out.File, host.Why(err))
 			}
