@@ -210,7 +210,7 @@ bin/server: | tools
 		--essential-hook='mkdir -p $$1/etc/initramfs-tools/conf.d && echo MODULES=list >$$1/etc/initramfs-tools/conf.d/trial' \
 		trixie $@.part $(MIRROR) && mv $@.part $@
 
-server-life: TOOLS = iproute2 e2fsprogs openssh-client curl smbclient socat ser2net
+server-life: TOOLS = iproute2 e2fsprogs openssh-client curl smbclient socat ser2net openssl
 #> alone root: [a Debian server](../guide/server.md) with Compose: its host during apt, a container's new version, and its kernel
 server-life: tools build ## a server with Samba and Compose is upgraded through a failover, enlarged, rewound and cloned; its idle cost; as root
 	$(E2E)/admin -run '^TestServerLife$$'

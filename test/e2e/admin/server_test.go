@@ -173,7 +173,16 @@ func (s *serverLife) serveUpdates() {
 func (s *serverLife) plugMeter() {
 	page := strings.NewReplacer("/dev/ttyUSB0", s.Path("tty"), "10.0.0.3", "10.99.0.1").Replace(document(s.T, "server.md"))
 	blocks := regexp.MustCompile("(?s)```(?:yaml|ini)\n(.*?)```").FindAllStringSubmatch(page, -1)
-	s.Must(os.WriteFile(s.Path("ser2net.yaml"), []byte(blocks[0][1]), 0o644))
+	certs := s.Path("meter")
+	if _, diag, code := lab.Tandem(s.T, "store", "certs", certs, "--host", "10.99.0.1"); code != 0 {
+		s.Fatalf("store certs: %s", diag)
+	}
+	s.output(exec.Command("install", "-D", "-t", certs+"/auth/client/allowed_certs", certs+"/ca-cert.pem"))
+	s.output(exec.Command("openssl", "rehash", certs+"/auth/client/allowed_certs"))
+	for _, file := range []string{"/ca-cert.pem", "/client-cert.pem", "/client-key.pem"} {
+		s.in("home", "mkdir -p /etc/meter; echo '"+string(lab.Must(os.ReadFile(certs+file)))+"' >/etc/meter"+file)
+	}
+	s.Must(os.WriteFile(s.Path("ser2net.yaml"), []byte(strings.ReplaceAll(blocks[0][1], "/etc/meter", certs)), 0o644))
 	for _, cmd := range []*exec.Cmd{s.onLAN("socat", "pty,rawer,link="+s.Path("tty"), "pipe"), s.onLAN("ser2net", "-n", "-u", "-c", s.Path("ser2net.yaml"))} {
 		s.Must(cmd.Start())
 		go func() { _ = cmd.Wait() }() // the lab ends it
