@@ -83,7 +83,7 @@ func (f *Filling) matchDisks(v client.VM, sizes map[int]uint64, had []client.Dis
 func slotsNow(v client.VM, taken time.Time, had []client.Disk) map[int]int {
 	byHistory, byAddress := map[int]int{}, map[int]int{}
 	for slot, disk := range v.Spec.Disks {
-		was, address, attached := v.DiskAt(slot, taken)
+		was, address, attached := diskAt(v, slot, taken)
 		if !attached {
 			continue
 		}
@@ -98,6 +98,20 @@ func slotsNow(v client.VM, taken time.Time, had []client.Disk) map[int]int {
 		return byHistory
 	}
 	return byAddress
+}
+
+// diskAt is VM.DiskAt, but also recognizes a disk that was attached again under another address, as after its store has turned on TLS.
+func diskAt(v client.VM, slot int, t time.Time) (was int, address string, attached bool) {
+	disk := v.Spec.Disks[slot]
+	v.DiskChanges = slices.Clone(v.DiskChanges)
+	for i := range v.DiskChanges {
+		for _, noted := range []*string{&v.DiskChanges[i].Old, &v.DiskChanges[i].New} {
+			if *noted != "" && specs.PlaceOf(client.Disk(*noted)) == specs.PlaceOf(disk) {
+				*noted = disk.Address()
+			}
+		}
+	}
+	return v.DiskAt(slot, t)
 }
 
 // InSameDrives reports whether a VM has just the disks that it had at a time, each in the same drive.

@@ -17,6 +17,7 @@ import (
 // A restore writes each disk of a snapshot to the disk that it was taken of, and to no other unless it is told to.
 func TestRestoreFindsItsDisks(t *testing.T) {
 	const root, data, other, empty = "nbd://s/root", "nbd://s/data", "nbd://s/other", client.EmptyDrive
+	const withTLS = "nbds://s/data?tls-certificates=/pki"
 	type change = client.DiskChange
 	taken := time.Date(2026, 12, 1, 2, 0, 0, 0, time.UTC)
 	detach, attach := change{Slot: 1, Old: data}, change{Slot: 1, New: other}
@@ -37,6 +38,8 @@ func TestRestoreFindsItsDisks(t *testing.T) {
 		"replaced, overwrite":         {disks: []string{root, other, empty}, job: Filling{OtherDisks: client.OverwriteOtherDisks}, want: "map[0:0 1:1]"},
 		"detached":                    {disks: []string{root, empty, empty}, changes: []change{detach}, want: "is now empty"},
 		"in another drive":            {disks: []string{root, other, data}, changes: []change{detach, attach, {Slot: 2, New: data, Returned: true}}, want: "map[0:0 2:1]"},
+		"attached again with TLS":     {disks: []string{root, withTLS, empty}, changes: []change{detach, {Slot: 1, New: withTLS, Returned: true}}, want: "map[0:0 1:1]"},
+		"replaced with TLS":           {disks: []string{root, withTLS, empty}, changes: []change{detach, {Slot: 1, New: withTLS}}, want: "a different disk"},
 		"moved":                       {disks: []string{root, recordstest.Disk, empty}, changes: []change{{Slot: 1, Old: data, New: other}, {Slot: 1, Old: other, New: recordstest.Disk}}, want: "map[0:0 1:1]"},
 		"moved, old one attached":     {disks: []string{root, other, data}, changes: []change{{Slot: 1, Old: data, New: other}, {Slot: 2, New: data, Returned: true}}, want: "map[0:0 1:1]"},
 		"imported":                    {disks: []string{recordstest.Disk, other, empty}, later: true, want: "map[0:0 1:1]"},
