@@ -63,7 +63,7 @@ var ofTies = []mutant{
 	{"ties: a reservation is released while an order is under way", "internal/cluster/tiebreak/reservations.go",
 		"cl.Reserved && s.orderUntil == 0", "cl.Reserved", "./internal/cluster/tiebreak", "TestOrderUnderWay", ""},
 	{"ties: a backup is made on a server that is being switched off", "internal/cluster/node/processes/execute.go",
-		"ex.table.IsFencing()", "false", "./test/twoservers", "TestFenceDevices/no_backup_is_made", ""},
+		"ex.health.IsFencing()", "false", "./test/twoservers", "TestFenceDevices/no_backup_is_made", ""},
 	{"ties: a claim waits for the dead member after its own has restarted", "internal/cluster/etcd/arbiter.go",
 		"open++ //", "if failed[at] != nil {\ncontinue\n}\nopen++ //", "./internal/cluster/etcd", "TestAskAgainAfterFailure", ""},
 	{"ties: an answer counts that a waiver has overtaken", "internal/cluster/tiebreak/promises.go",

@@ -75,6 +75,9 @@ func (m *Machine) Confirm(s Sight, c Confirmation) (Verdict, error) {
 
 // Assess is a dry run of Confirm. It changes nothing.
 func (m *Machine) Assess(s Sight, c Confirmation) (v Verdict, err error) {
+	if m.isForking(s) {
+		return v, api.Failf(http.StatusServiceUnavailable, "this host is just becoming the only voter: try again in a few seconds")
+	}
 	verdict, names := cluster.MayContinue(s.Self.Name, s.members(c.Off))
 	switch f := (Fork{Cause: c.Cause, Off: c.Off}); {
 	case c.Cause == ByOperator:

@@ -67,7 +67,7 @@ func (c RollCall) Asks(server string, removed bool) bool {
 // Heard takes the answers to a roll call.
 func (m *Machine) Heard(s Sight, c RollCall) []Action {
 	isOutdated := c.starts != m.starts || !c.sight.Since.Equal(s.Since) || c.sight.Self.History.Compare(s.Self.History) != 0
-	if isOutdated || m.ordered != nil || m.saved.Fork != nil && !s.Since.IsZero() {
+	if isOutdated || m.isForking(s) {
 		return nil
 	}
 	d := m.decide(s, c.Reports)

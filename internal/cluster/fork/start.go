@@ -33,7 +33,12 @@ func (m *Machine) Resume() []Action {
 // IsOrdered reports whether the member is waited for to become the only voter.
 func (m *Machine) IsOrdered() bool { return m.ordered != nil }
 
-// Cancel withdraws that order, unless it has been taken.
+// isForking reports whether this server is on its way into a new history.
+func (m *Machine) isForking(s Sight) bool {
+	return m.ordered != nil || m.saved.Fork != nil && (m.alone || !s.Since.IsZero() && s.Self.IsOnlyVoter())
+}
+
+// Cancel withdraws the order to become the only voter, unless it has been taken.
 func (m *Machine) Cancel() { m.ordered = nil }
 
 // Replace returns the actions for a server without a log that has never had other machines. It would found an empty cluster, so

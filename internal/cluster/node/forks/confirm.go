@@ -181,7 +181,7 @@ func (ct *Controller) survey(ctx context.Context) fork.Sight {
 		for _, v := range s.Records.VMs {
 			own.VMs[v.Name] = ct.Storage.Files(v.Name)
 		}
-		s.Records.Storage[s.Self.Name] = own
+		s.Records.Storage = map[string]registry.Storage{s.Self.Name: own}
 	}
 	return s
 }

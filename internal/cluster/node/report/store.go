@@ -42,7 +42,6 @@ func loadJournal(path string) map[string]*track {
 
 // KeepJournal brings the journal up to date. It holds no lock while it waits for the drive.
 func (rec *Recorder) KeepJournal(context.Context) error {
-	rec.noteEvents()
 	rec.mu.Lock()
 	var text []byte
 	observedUntil := rec.observedUntil.In(time.UTC)

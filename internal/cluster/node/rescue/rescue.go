@@ -104,6 +104,7 @@ func check(s fork.Sight, v fork.Verdict, q client.DeadRequest) (risk string, _ e
 
 // StartStale starts a VM from a host's stale copies, or says what that would lose.
 func (r *Rescuer) StartStale(ctx context.Context, vm string, q client.StaleStartRequest) (client.StaleStart, error) {
+	defer r.Forks.Member.DumpNow() // otherwise the fork would be lost together with the log for some seconds
 	return r.Drives.StartStale(ctx, vm, q, r.Forks.BranchOff)
 }
 
