@@ -192,7 +192,7 @@ func TestPurity(t *testing.T) {
 // The packages that judge get the time as an argument, and neither wait nor touch the world.
 func TestJudgingIsPure(t *testing.T) {
 	pkgs := load(t)
-	for _, name := range []string{"internal/cluster/probe", "internal/cluster/judge", "internal/cluster/notify", "internal/cluster/arrival"} {
+	for _, name := range []string{"internal/cluster/probe", "internal/cluster/judge", "internal/cluster/notify", "internal/cluster/arrival", "internal/cluster/fork"} {
 		for _, bad := range impure {
 			if pkgs[name].imports[bad] && bad != "time" && bad != "net" {
 				t.Errorf("%s imports %s", name, bad)

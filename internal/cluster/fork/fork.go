@@ -4,7 +4,7 @@
 //
 // A Machine is a state machine. Each call tells it what the host sees (Sight), and returns the actions that follow. The caller
 // stores Saved before each action, carries the actions out in order until one fails, and reports each outcome to Done. A Machine
-// starts no goroutine, reads no clock and opens no file. Package node/forks runs it in the daemon, and test/sim/forks runs it with
+// starts no goroutine, reads no clock and opens no file. Package node/forks runs it in the daemon, and test/forks runs it with
 // a crash between any two actions. Package split orders the histories.
 //
 // # Starting a VM

@@ -72,6 +72,7 @@ func (w *world) stepDaemon(m *machine) {
 		if w.isConnected(m) && w.rand.IntN(2) == 0 {
 			m.publish()
 		}
+		d.Watch(w.sight(m))
 		d.request = w.callRoll(m)
 	}
 }

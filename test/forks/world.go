@@ -66,13 +66,14 @@ type Counts struct{ Forks, Interrupted, GivenWay, SetAside, Ended int }
 
 type world struct {
 	Counts
-	rand     *rand.Rand
-	now      time.Time
-	machines []*machine // a, b and perhaps w
-	serial   uint64     // for writes, members, tokens and forks
-	acked    []uint64
-	trace    []string
-	err      error
+	rand      *rand.Rand
+	now       time.Time
+	machines  []*machine // a, b and perhaps w
+	serial    uint64     // for writes, members, tokens and forks
+	acked     []uint64
+	hasPulses bool // servers hear each other through a cut
+	trace     []string
+	err       error
 }
 
 // Run simulates one seed.
@@ -102,7 +103,7 @@ func Run(seed uint64) (Counts, error) {
 }
 
 func newWorld(seed uint64) *world {
-	w := &world{rand: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1e9, 0)}
+	w := &world{rand: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1e9, 0), hasPulses: seed%4 < 2}
 	first := records{history: split.History{Cluster: "c", Generation: 1}, revision: 1, claim: registry.Claim{Epoch: 1, Owner: "first", Node: "a"}}
 	for _, name := range []string{"a", "b", "w"}[:2+seed%2] {
 		w.machines = append(w.machines, &machine{name: name, member: w.next(), history: first.history, saved: []byte("{}")})
@@ -250,7 +251,7 @@ func (w *world) sight(m *machine) fork.Sight {
 		s.Copies = []fork.Copy{m.copy.describe()}
 	}
 	for _, o := range w.machines {
-		s.Peers = append(s.Peers, fork.Peer{Name: o.name, Listens: reaches(m, o) && o.runsMember(), Report: w.report(m, o)})
+		s.Peers = append(s.Peers, fork.Peer{Name: o.name, Listens: reaches(m, o) && o.runsMember(), Report: w.report(m, o), Pulses: w.hasPulses && o.on})
 	}
 	return s
 }
