@@ -9,6 +9,7 @@ units=$to/lib/systemd/system share=$to/share
 mkdir -p "$to/bin" "$units" "$to/lib/sysusers.d" "$share/man/man1" "$share/tandem/etc" \
 	"$share/bash-completion/completions" "$share/zsh/site-functions" "$share/fish/vendor_completions.d"
 
+[ -n "$DESTDIR" ] || [ "$(id -u)" != 0 ] || INSTALLED=$to/bin/tandem sh "$(dirname "$0")/upgrade.sh"
 install -m 755 "$program" "$to/bin/tandem"
 "$program" man "$share/man/man1" >/dev/null
 gzip -nf9 "$share"/man/man1/tandem*.1

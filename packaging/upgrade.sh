@@ -3,7 +3,8 @@
 # Runs before the files are replaced. Up to 0.10.0, a store or a switch admitted everybody without
 # being told to. Those that are in use get a note, so that they still do after their next restart.
 set -e
-if [ ! -x /usr/bin/tandem ] || /usr/bin/tandem store --insecure --help >/dev/null 2>&1; then
+installed=${INSTALLED:-/usr/bin/tandem}
+if [ ! -x "$installed" ] || "$installed" store --insecure --help >/dev/null 2>&1; then
 	exit 0 # a first installation, or the installed release has the flag
 fi
 for unit in tandem-store tandem-switch; do

@@ -26,6 +26,7 @@ func pruneCommand() *cobra.Command {
 	var what archive.Pruning
 	var out output
 	var daily typedValue
+	var loss gate
 	c := &cobra.Command{Use: "prune ADDRESS [NAME...]", Short: "Delete old history from an archive, without a cluster", Args: args(1, 1<<20, "the address of an archive"),
 		Long: "For an archive with --append-only: run this on a machine outside the cluster, with credentials that may delete. Without\n" +
 			"NAME, it prunes the history of all VMs. The newest base of each branch and its log always stay. Nothing that was added\n" +
@@ -42,6 +43,11 @@ func pruneCommand() *cobra.Command {
 			case out.check() != nil:
 				return out.check()
 			}
+			if what.Drop != "" && !what.DryRun {
+				if err := loss.accept(c.Context(), c, fmt.Sprintf("all history of %s on the branch %s would be deleted", list[1], what.Drop)); err != nil {
+					return err
+				}
+			}
 			a, err := place.open(c, list[0], time.Time{})
 			if err != nil {
 				return err
@@ -51,6 +57,7 @@ func pruneCommand() *cobra.Command {
 		}}
 	place.addReading(c)
 	out.add(c)
+	loss.add(c, "with --drop-branch: accept the loss of that branch")
 	f := c.Flags()
 	f.DurationVar(&what.Keep, "keep", 0, "how long every second stays, such as 12h or 7d")
 	f.DurationVar(&what.Daily, "daily", 0, "how long one moment of each day stays, such as 30d or 26w")

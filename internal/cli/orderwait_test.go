@@ -60,7 +60,7 @@ func TestAwaitEvacuation(t *testing.T) {
 				}
 				return map[string]any{"only-copies": []client.OnlyCopy{{Kind: client.UnusedDisk, Stays: "its VM was deleted"}}}
 			}}
-			err := awaitEvacuation(t.Context(), io.Discard, client.NewClientOver(d), "a", 0)
+			err := awaitEvacuation(t.Context(), io.Discard, client.NewClientOver(d), "a", stuckTime, 0)
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) || err == nil && time.Since(d.began) < slow {
 				t.Errorf("%s: the error after %v is %v, want %q", name, time.Since(d.began), err, c.want)
 			}

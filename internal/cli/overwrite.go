@@ -18,8 +18,10 @@ type outputKind struct {
 }
 
 var (
-	backupOutput = outputKind{"a cluster backup", regexp.MustCompile(`^\x{feff}?\s*\{\s*"version":\s*\d+,\s*"made":`)}
-	exportOutput = outputKind{"an exported snapshot", regexp.MustCompile(`^tandem snapshot stream `)}
+	backupOutput    = outputKind{"a cluster backup", regexp.MustCompile(`^\x{feff}?\s*\{\s*"version":\s*\d+,\s*"made":`)}
+	exportOutput    = outputKind{"an exported snapshot", regexp.MustCompile(`^tandem snapshot stream `)}
+	recordingOutput = outputKind{"a recording", regexp.MustCompile(`^TANDEMLG`)}
+	pictureOutput   = outputKind{"a PNG file", regexp.MustCompile(`^.PNG\r\n`)}
 )
 
 // mayReplace refuses a file or a block device that holds other data. Pipes and character devices are not read.
@@ -32,7 +34,7 @@ func (k outputKind) mayReplace(path string) error {
 		return fmt.Errorf("%s exists, and can't be read: %w; name another file", path, host.Why(err))
 	}
 	if len(start) > 0 && !k.start.Match(start) {
-		return usageError{fmt.Errorf("%s is not %s, and this would overwrite it: name another file, or give - and redirect the output", path, k.name)}
+		return usageError{fmt.Errorf("%s is not %s, and this would overwrite it: name another file, or remove this one", path, k.name)}
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 	"tandem/internal/host/snapshot"
 )
 
-// A backup or an export replaces an empty file or one of its own kind, and nothing else.
+// An output replaces an empty file or one of its own kind, and nothing else.
 func TestOutputReplacesOnlyItsKind(t *testing.T) {
 	const name = "20260102-030405.678"
 	dir := t.TempDir()
@@ -31,8 +31,9 @@ func TestOutputReplacesOnlyItsKind(t *testing.T) {
 	if err := e.Write(&export, func(client.Progress) {}); err != nil {
 		t.Fatal(err)
 	}
-	files := map[string][]byte{"empty": nil, "backup": backup, "export": export.Bytes(), "key": []byte(backupKeyPrefix + "00\n"), "disk": make([]byte, 4096)}
-	for own, kind := range map[string]outputKind{"backup": backupOutput, "export": exportOutput} {
+	files := map[string][]byte{"empty": nil, "backup": backup, "export": export.Bytes(), "key": []byte(backupKeyPrefix + "00\n"), "disk": make([]byte, 4096),
+		"recording": []byte("TANDEMLG\x03"), "picture": []byte("\x89PNG\r\n\x1a\n")}
+	for own, kind := range map[string]outputKind{"backup": backupOutput, "export": exportOutput, "recording": recordingOutput, "picture": pictureOutput} {
 		if err := errors.Join(kind.mayReplace(filepath.Join(dir, "new")), kind.mayReplace(os.DevNull)); err != nil {
 			t.Errorf("%s: %v", own, err)
 		}

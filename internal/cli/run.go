@@ -47,6 +47,9 @@ func runCommand() *cobra.Command {
 			if from == "" && c.Flags().Changed(assemble.KeepClockFlag) {
 				return usageError{errors.New("--keep-clock works only with a snapshot: give one with --snapshot")}
 			}
+			if err := recordingOutput.mayReplace(record); err != nil {
+				return err
+			}
 			if record != "" && v.Spec.Engine == vmspec.EngineKVM {
 				return usageError{errors.New("--record: " + replay.NotOnKVM)}
 			}

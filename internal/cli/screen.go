@@ -171,6 +171,9 @@ func screenshotCommand() *cobra.Command {
 			return err
 		}
 		file := cmp.Or(path, strings.ReplaceAll(t.name, ":", "-")+time.Now().Format("-20060102-150405.000")+".png")
+		if err := pictureOutput.mayReplace(file); err != nil {
+			return err
+		}
 		if err := os.WriteFile(file, png.Bytes(), 0o600); err != nil {
 			return fmt.Errorf("write %s: %w; name another file with --output", file, host.Why(err))
 		}

@@ -24,7 +24,7 @@ func TestUnknownClusterIsNotOK(t *testing.T) {
 	}
 	expect := func(state string) {
 		d.cluster = d.askDaemon(t.Context())
-		for _, check := range []func(context.Context) (string, string, string){d.bridges, d.routed, d.distances, d.failover} {
+		for _, check := range []func(context.Context) (string, string, string){d.bridges, d.routed, d.distances, d.failover, d.stores} {
 			if grade, found, remedy := check(t.Context()); grade != gradeWarning || !strings.Contains(found, "could not be checked") || remedy == "" {
 				t.Errorf("%s: %s: %s", state, grade, found)
 			}

@@ -59,6 +59,7 @@ var checks = []struct {
 	{"disk space", (*Doctor).space},
 	{"folders", (*Doctor).folders},
 	{"daemon", (*Doctor).daemon},
+	{"stores", (*Doctor).stores},
 	{"round trips", (*Doctor).distances},
 	{"failover time", (*Doctor).failover},
 	{"ports", (*Doctor).ports},

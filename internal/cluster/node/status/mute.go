@@ -58,6 +58,9 @@ func (rp *Reporter) Mute(ctx context.Context, id string, q client.MuteRequest) (
 	if err != nil {
 		return m.Mute, err
 	}
+	if at := slices.IndexFunc(s.Noted.Mutes, func(old condition.Mute) bool { return old.Condition == id }); at >= 0 && q.Seconds == 0 {
+		m.Until = s.Noted.Mutes[at].Until // only the reason changes
+	}
 	warning, err := rp.admit(ctx, s, &m)
 	if err != nil {
 		return m.Mute, err
