@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"strconv"
 	"time"
 )
 
@@ -282,19 +281,6 @@ func (c *Client) VerifyArchive(ctx context.Context, vm string, m Moment) (j Arch
 // ArchiveJob returns how far a job for the history of a VM is.
 func (c *Client) ArchiveJob(ctx context.Context, vm, id string) (j ArchiveJob, err error) {
 	return j, c.call(ctx, "GET", archivePath(vm, "/jobs/"+url.PathEscape(id)), nil, &j)
-}
-
-// ArchivedFile returns a guest's file at a moment, which the caller closes. If disk is not negative, only that disk is searched.
-func (c *Client) ArchivedFile(ctx context.Context, vm string, m Moment, path string, disk int) (body io.ReadCloser, directory bool, err error) {
-	v := m.query()
-	if v.Set("path", path); disk >= 0 {
-		v.Set("disk", strconv.Itoa(disk))
-	}
-	resp, err := c.do(ctx, "GET", archivePath(vm, "/file?"+v.Encode()), nil)
-	if err != nil {
-		return nil, false, err
-	}
-	return resp.Body, resp.Header.Get(DirectoryHeader) != "", nil
 }
 
 // ArchivedRecording returns a recording from a moment up to a time, which the caller closes.

@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"net/url"
 	"slices"
@@ -76,8 +75,5 @@ func (s BackupSecrets) Items() (items []SecretItem) {
 
 // BackupWithSecrets is like Backup, and includes the secrets, encrypted to a public key.
 func (c *Client) BackupWithSecrets(ctx context.Context, publicKey string) (b Backup, err error) {
-	if err = c.call(ctx, "GET", "/cluster/backup?seal_to="+url.QueryEscape(publicKey), nil, &b); err == nil && b.Secrets == "" {
-		err = errors.New("this daemon can't back up secrets: upgrade it to release 0.9 or later")
-	}
-	return b, err
+	return b, c.call(ctx, "GET", "/cluster/backup?seal_to="+url.QueryEscape(publicKey), nil, &b)
 }

@@ -16,7 +16,6 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 )
@@ -81,29 +80,17 @@ func (c *Client) do(ctx context.Context, method, path string, body io.Reader) (*
 	}
 	if resp.StatusCode != http.StatusOK {
 		defer resp.Body.Close()
-		return nil, older(method, Problem(resp))
+		err := Problem(resp)
+		if NoSuch("route").Is(err) {
+			err = fmt.Errorf("%w %s: restart the daemon with the new version; its VMs keep running", ErrOlder, strings.TrimPrefix(req.URL.Path, "/v1"))
+		}
+		return nil, err
 	}
 	return resp, nil
 }
 
-// ErrOlder says that a daemon has not learnt yet what it is asked for.
+// ErrOlder says that the daemon lacks a route, because it still runs the previous release.
 var ErrOlder = errors.New("the tandem node daemon on this host is older than this program, and doesn't know")
-
-var UnknownField = regexp.MustCompile(`json: unknown field ("[^"]*")$`)
-
-// older says so where the daemon could only say that it didn't understand.
-func older(method string, err error) error {
-	what := ""
-	if m := UnknownField.FindStringSubmatch(err.Error()); m != nil {
-		what = m[1]
-	} else if route, is := strings.CutPrefix(err.Error(), "there is no "+method+" /v1"); is {
-		what, _, _ = strings.Cut(route, ": ")
-	}
-	if what == "" {
-		return err
-	}
-	return fmt.Errorf("%w %s: restart the daemon with the new version; its VMs keep running", ErrOlder, what)
-}
 
 // unreached says why the daemon can't be asked.
 func (c *Client) unreached(err error) error {
@@ -413,10 +400,10 @@ func AskForConfirmation(format string, args ...any) error {
 
 // Unconfirmed reports whether a request was refused only for want of "force", and why that is needed.
 func Unconfirmed(err error) (why string, is bool) {
-	if err == nil {
+	if !NeedsConfirmation.Is(err) {
 		return "", false
 	}
-	return strings.CutSuffix(err.Error(), unconfirmedText)
+	return strings.TrimSuffix(err.Error(), unconfirmedText), true
 }
 
 // Socket is the name of the API's socket in the run folder. Who may open it may do

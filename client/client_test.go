@@ -3,23 +3,32 @@
 package client
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 )
 
-// A daemon of an older version is told of in plain words.
-func TestOlder(t *testing.T) {
-	for said, want := range map[string]string{
-		`the request is no JSON of the kind wanted: json: unknown field "service_port"`: `doesn't know "service_port"`,
-		"there is no POST /v1/vms/web/clone: /v1/openapi.yaml lists what there is":      "doesn't know /vms/web/clone",
-		"there is no VM web": "",
-	} {
-		err := older("POST", errors.New(said))
-		if errors.Is(err, ErrOlder) != (want != "") || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", said, err)
+// The code of an answer decides whether the daemon lacks a route or wants a confirmation, and its text does not.
+func TestCodesDecide(t *testing.T) {
+	const text = "there is no GET /v1/vms: it is needed" + unconfirmedText
+	for _, code := range []Reason{NoSuch("route"), NoSuch("VM"), NeedsConfirmation} {
+		_, err := NewClientOver(refusing{Error: text, Code: code}).VMs(t.Context())
+		if _, asks := Unconfirmed(err); errors.Is(err, ErrOlder) != (code == NoSuch("route")) || asks != (code == NeedsConfirmation) {
+			t.Errorf("%s: %v", code, err)
 		}
 	}
+}
+
+// refusing gives the same answer to every request.
+type refusing ProblemBody
+
+func (p refusing) RoundTrip(*http.Request) (*http.Response, error) {
+	body, err := json.Marshal(p)
+	return &http.Response{StatusCode: http.StatusNotFound, Body: io.NopCloser(bytes.NewReader(body))}, err
 }
 
 // FuzzToken shows that a text is refused, or a token that stays itself when it is

@@ -174,7 +174,7 @@ type Info struct {
 	Health []Component `json:"health,omitempty"` // the health of the nodes, stores and switches
 	Tasks  []Task      `json:"tasks,omitempty"`  // those that have not ended
 
-	Conditions Conditions `json:"conditions" api:"nullable"` // of the cluster, without those of VMs; null from an older daemon
+	Conditions Conditions `json:"conditions" api:"nullable"` // of the cluster, without those of VMs; null outside a cluster
 	// TwoServers says that the cluster has a tie-breaker and no witness, so its VMs are paired at best.
 	TwoServers bool `json:"two_servers,omitempty"`
 

@@ -38,7 +38,7 @@ type DiskUse struct {
 	Use Use `json:"use"` // none, root, mounted or unknown
 }
 
-// DiskUse asks how a VM's guest uses one of its disks. Daemons before 0.5.0 lack the route.
+// DiskUse asks how a VM's guest uses one of its disks.
 func (c *Client) DiskUse(ctx context.Context, name string, slot int) (Use, error) {
 	var answer DiskUse
 	err := c.call(ctx, "GET", fmt.Sprintf("/vms/%s/disk-use?slot=%d", url.PathEscape(name), slot), nil, &answer)

@@ -48,17 +48,7 @@ type Certificate struct {
 	Renew int64 `json:"renew,omitempty" api:"no-format"` // Unix time from which its daemon tries to renew it; 0 before release 0.8
 }
 
-// Release numbers the releases from 0.7 on, so that a cluster knows what all its daemons understand.
+// Release is 11 for the releases 0.11.x. A Node has that of its last daemon, which says nothing about a machine that is off.
 type Release int
-
-// The releases.
-const (
-	Release07      Release = 7
-	Release08      Release = 8
-	Release09      Release = 9
-	Release10      Release = 10
-	Release11      Release = 11
-	CurrentRelease         = Release11
-)
 
 func (r Release) String() string { return fmt.Sprintf("0.%d", int(r)) }

@@ -53,11 +53,6 @@ func (t NotifyTarget) Every() time.Duration {
 // Remind returns the period of reminders, or 0.
 func (t NotifyTarget) Remind() time.Duration { return time.Duration(t.RemindSeconds) * time.Second }
 
-// NeedsRelease08 reports whether an older daemon would ignore a part of the target.
-func (t NotifyTarget) NeedsRelease08() bool {
-	return t.Heartbeat != "" || t.RemindSeconds != 0 || t.MonthlyReport
-}
-
 // Server parses the target's URL. A mail server may be given as HOST[:PORT].
 func (t NotifyTarget) Server() (*url.URL, error) {
 	text, schemes, example := cmp.Or(t.Webhook, t.Heartbeat), []string{"http", "https"}, "https://HOST/PATH"
@@ -136,7 +131,7 @@ func (t NotifyTarget) Mailboxes() (from *mail.Address, to []*mail.Address, err e
 // Digest changes with any field. So whoever knows the secrets can tell that the target still has them.
 func (t NotifyTarget) Digest() string {
 	fields := fmt.Appendf(nil, "%q", append([]string{t.Name, t.Webhook, t.SMTP, t.Password, t.From}, t.To...))
-	if t.NeedsRelease08() { // other targets keep the digest that release 0.7 gives them
+	if t.Heartbeat != "" || t.RemindSeconds != 0 || t.MonthlyReport { // other targets keep the digest that is stored in Terraform states
 		fields = fmt.Appendf(fields, "%q %d %d %v", t.Heartbeat, t.EverySeconds, t.RemindSeconds, t.MonthlyReport)
 	}
 	return fmt.Sprintf("%x", sha256.Sum256(fields))

@@ -43,7 +43,7 @@ const (
 	FateWaits     Fate = "waits"     // it stays off
 )
 
-// Dead confirms that machines are off. The error is ErrOlder if the daemon has only Continue.
+// Dead confirms that machines are off.
 func (c *Client) Dead(ctx context.Context, q DeadRequest) (r Rescue, err error) {
 	return r, c.call(ctx, "POST", "/cluster/dead", q, &r)
 }

@@ -38,7 +38,7 @@ type Sample struct {
 	// older versions leave it out.
 	Protected *bool `json:"protected,omitempty"`
 
-	// Of the guest; what a copy of an older version does not tell is left out.
+	// Of the guest.
 	CPU         *float64 `json:"guest_cpu,omitempty"`          // part of one CPU of the host, which all of the guest's share; on KVM, of its vCPUs
 	Memory      *float64 `json:"guest_memory_bytes,omitempty"` // that its process takes of the host's
 	DiskRead    *float64 `json:"guest_disk_read_bytes_per_second,omitempty"`

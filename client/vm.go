@@ -105,7 +105,6 @@ type VMInfo struct {
 
 	Conditions Conditions `json:"conditions" api:"nullable"` // the worst first; the status and both answers follow from them
 
-	// An older daemon gives neither answer.
 	GuestAnswers  Answer `json:"guest_answers,omitzero"`
 	FailoverWorks Answer `json:"failover_works,omitzero"`
 	// FailoverSeconds is how long a failover after a power cut would take now; 0 until that has been measured.

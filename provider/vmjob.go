@@ -128,8 +128,6 @@ func (j vmJob) checkDetaching(ctx context.Context, c change) error {
 	}
 	for _, slot := range c.detached() {
 		switch use, err := j.client.DiskUse(ctx, j.name, slot); {
-		case client.Missing(err):
-			j.warnings.AddWarning(fmt.Sprintf("Disk %d of %s is detached without a check", slot, j.name), "Only hosts with tandem 0.5.0 or later can tell whether the guest has it mounted.")
 		case err != nil:
 			return fmt.Errorf("find out whether disk %d is mounted: %w; force = true detaches it without the check", slot, err)
 		case use != client.Unused:

@@ -50,7 +50,7 @@ func (f *fetchFlags) run(_ context.Context, c *cobra.Command, a *asks, list []st
 	if err := checkNewFile(f.out); err != nil {
 		return err
 	}
-	err := f.at.use(c, a, list[0], list[1], func(files momentFiles, found guestfiles.Found) error {
+	return f.at.use(c, a, list[0], list[1], func(files momentFiles, found guestfiles.Found) error {
 		isDirectory := found.Type == client.TypeDirectory
 		switch {
 		case f.tar, isDirectory && strings.HasSuffix(f.out, ".tar"):
@@ -66,10 +66,6 @@ func (f *fetchFlags) run(_ context.Context, c *cobra.Command, a *asks, list []st
 		}
 		return save(c, f.out, func(w io.Writer) error { return f.copyFile(w, files, found) })
 	})
-	if errors.Is(err, errOlderDaemon) && !f.tar && f.at.volume == "" {
-		return f.fromOlderDaemon(c, a, list[0], list[1])
-	}
-	return err
 }
 
 func (f *fetchFlags) copyFile(w io.Writer, files momentFiles, found guestfiles.Found) error {
@@ -112,30 +108,6 @@ func printNames(w io.Writer, files momentFiles, dir guestfiles.Found) error {
 		if f.Name != "" {
 			fmt.Fprintln(w, f.Name)
 		}
-	}
-	return err
-}
-
-// fromOlderDaemon does what a daemon of release 0.6.0 can.
-func (f *fetchFlags) fromOlderDaemon(c *cobra.Command, a *asks, vm, path string) error {
-	m, err := f.at.moment()
-	if err != nil {
-		return err
-	}
-	body, isDirectory, err := a.client().ArchivedFile(c.Context(), vm, m, path, f.at.disk)
-	if err != nil {
-		return err
-	}
-	defer body.Close()
-	switch {
-	case !isDirectory:
-		return saveStream(c, body, f.out)
-	case f.out != "-":
-		return errOlderDaemon
-	}
-	names, err := io.ReadAll(body)
-	for name := range strings.Lines(string(names)) {
-		fmt.Fprintln(c.OutOrStdout(), client.GuestName(strings.TrimSuffix(name, "\n")))
 	}
 	return err
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/url"
 	"sync"
 
@@ -48,8 +47,6 @@ type momentFiles struct {
 
 func (m momentFiles) close() { _ = m.conn.Close() } // only requests were written to it
 
-var errOlderDaemon = errors.New("the daemon is of a release that can't do this: upgrade and restart it, or give the archive's address with --archive")
-
 // open waits until the files of a moment can be read.
 func (f *fileFlags) open(c *cobra.Command, a *asks, vm string, m client.Moment) (files momentFiles, err error) {
 	view := client.FileView{Volume: f.volume}
@@ -58,9 +55,7 @@ func (f *fileFlags) open(c *cobra.Command, a *asks, vm string, m client.Moment) 
 	}
 	err = f.download(c, a, func(ctx context.Context, r archiveReader) error {
 		conn, err := r.ArchivedFiles(ctx, vm, m, view)
-		if refused := (client.UpgradeError{}); errors.As(err, &refused) && refused.Status == http.StatusNotFound {
-			return errOlderDaemon
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		context.AfterFunc(c.Context(), func() { _ = conn.Close() })

@@ -55,7 +55,7 @@ func (f *putBackFlags) run(ctx context.Context, c *cobra.Command, a *asks, list 
 	if f.ssh != "" {
 		r, err = putBackOverSSH(c, a, vm, f.ssh, f.PutBackRequest)
 	} else {
-		r, err = f.asTask(ctx, a.waiter(c.ErrOrStderr(), nil), vm)
+		r, err = f.asTask(ctx, a.waiter(c.ErrOrStderr()), vm)
 	}
 	if r.Time.IsZero() {
 		return err

@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"tandem/client"
 	"tandem/internal/base/atomicfile"
@@ -76,13 +75,6 @@ type recovery struct {
 	leave         bool
 }
 
-func (r *recovery) addFlags(flags *pflag.FlagSet) {
-	flags.BoolVar(&r.force, "force", false, "take the VMs and their disks even from an old cluster that is still running")
-	flags.StringVar(&r.from, "from", "", "file written by tandem cluster backup")
-	flags.BoolVar(&r.start, "start", false, "start the VMs that were set to run")
-	flags.BoolVar(&r.leave, "no-wait", false, "with --start: do not wait until the VMs run")
-}
-
 func clusterRecover() *cobra.Command {
 	var r recovery
 	c := asking("recover", "Recreate the VMs of a lost cluster from a cluster backup", 0, 0, "no arguments",
@@ -99,8 +91,12 @@ func clusterRecover() *cobra.Command {
 		"backup, comes back: revoke it again.\n\n" +
 		"A store notices within 10 seconds that a host is lost. With --force the store disconnects the old\n" +
 		"cluster's VMs immediately: a VM that is still running loses its disks, as in a power cut."
-	r.addFlags(c.Flags())
-	c.Flags().StringVar(&r.keyFile, "key-file", "", "key that the backup was made with, to restore its secrets too")
+	flags := c.Flags()
+	flags.BoolVar(&r.force, "force", false, "take the VMs and their disks even from an old cluster that is still running")
+	flags.StringVar(&r.from, "from", "", "file written by tandem cluster backup")
+	flags.BoolVar(&r.start, "start", false, "start the VMs that were set to run")
+	flags.BoolVar(&r.leave, "no-wait", false, "with --start: do not wait until the VMs run")
+	flags.StringVar(&r.keyFile, "key-file", "", "key that the backup was made with, to restore its secrets too")
 	return c
 }
 
@@ -184,7 +180,7 @@ func succeed(ctx context.Context, w io.Writer, daemon *client.Client, b client.B
 		b.Origins = []client.Origin{{Cluster: b.Cluster}}
 	}
 	old, err := daemon.Succeed(ctx, client.SucceedRequest{Origins: b.Origins, Force: force})
-	if err != nil && !errors.Is(err, client.ErrOlder) {
+	if err != nil {
 		return err
 	}
 	if len(old.Rejoin) > 0 {

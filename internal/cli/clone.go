@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 )
 
@@ -31,7 +30,7 @@ func cloneCommand() *cobra.Command {
 				q.Append = &line
 			}
 			began := time.Now()
-			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &q.Name))
+			task := a.waiter(c.ErrOrStderr())
 			if err := task.ask(ctx, func(ctx context.Context) error { return a.client().Clone(ctx, list[0], q) }); err != nil {
 				return err
 			}

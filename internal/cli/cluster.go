@@ -175,8 +175,8 @@ func clusterEvacuate() *cobra.Command {
 	var wait time.Duration
 	c := asking("evacuate NODE", "Move all primaries and backups off a host, without losing protection", 1, 1, "the name of a node",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			gaps, err := a.client().EvacuationGaps(ctx, list[0], force)
-			warnOfGaps(c.ErrOrStderr(), gaps, err) // the request itself reports other errors
+			gaps, _ := a.client().EvacuationGaps(ctx, list[0], force) // the request itself reports an error
+			warnOfGaps(c.ErrOrStderr(), gaps)
 			if dry {
 				return wouldMove(ctx, c.OutOrStdout(), a, list[0], force)
 			}
@@ -209,25 +209,17 @@ func clusterEvacuate() *cobra.Command {
 	return c
 }
 
-// clusterRestore also takes the flags of cluster recover, hidden, because it was the earlier name of that command.
 func clusterRestore() *cobra.Command {
-	var r recovery
-	c := asking("restore NODE", "Let a host that was evacuated run copies of VMs again", 0, 1, "the name of a node",
-		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			switch {
-			case (r.from == "") == (len(list) == 0):
-				return usageError{errors.New("give the name of a node; tandem cluster recover --from FILE restores a cluster backup")}
-			case r.from != "":
-				return restore(ctx, c.OutOrStdout(), c.ErrOrStderr(), a, r)
-			case r.start, r.force:
-				return usageError{errors.New("--start and --force apply only to a cluster backup: use tandem cluster recover --from FILE")}
-			}
+	c := asking("restore NODE", "Let a host that was evacuated run copies of VMs again", 1, 1, "the name of a node",
+		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			return a.client().ChangeNode(ctx, list[0], client.NodeChange{Evacuation: new(""), Cordoned: new(false)})
 		})
-	hidden := pflag.NewFlagSet("recover", pflag.ContinueOnError)
-	r.addFlags(hidden)
-	hidden.VisitAll(func(f *pflag.Flag) { f.Hidden = true })
-	c.Flags().AddFlagSet(hidden)
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		if none, is := errors.AsType[*pflag.NotExistError](err); is && none.GetSpecifiedName() == "from" {
+			return usageError{errors.New("this command has no --from: restore a cluster backup with tandem cluster recover --from FILE")}
+		}
+		return flagError(c, err)
+	})
 	return c
 }
 

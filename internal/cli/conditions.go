@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -75,7 +74,7 @@ func describeConditions(w io.Writer, v client.VMInfo, now time.Time) {
 	}
 }
 
-// clusterConditions returns the cluster's conditions. For an older daemon that sends none, it derives them from the components.
+// clusterConditions returns the cluster's conditions. If the command has discarded them as outdated, it derives them from the components.
 func clusterConditions(info client.Info) client.Conditions {
 	if info.Conditions != nil {
 		return info.Conditions
@@ -85,30 +84,4 @@ func clusterConditions(info client.Info) client.Conditions {
 		found = append(found, condition.Finding{Kind: condition.NoQuorum, Summary: "etcd is down", Evidence: info.Trouble, Component: client.KindEtcd})
 	}
 	return condition.List("", found)
-}
-
-// conditionsOf returns a VM's conditions. A daemon of release 0.6 sends none, so a single condition is made from its status.
-func conditionsOf(v client.VMInfo) client.Conditions {
-	if v.Conditions != nil {
-		return v.Conditions
-	}
-	c := client.Condition{ID: v.Name, Severity: client.SeverityWarning, Summary: cmp.Or(v.Detail, v.Status)}
-	hasDoubt := func(a client.Answer) bool { return a.Verdict == client.NotKnown && !a.Accepted }
-	damaged := v.Verification != nil && v.Verification.Completed != nil && v.Verification.Completed.Unresolved > 0
-	running := v.Power && !v.Off()
-	lacksBackup := v.FT && (!v.Protected || v.BackupsReady < v.BackupsWanted)
-	switch {
-	case running && v.GuestAnswers.Verdict == client.No:
-		c.Severity, c.Summary = client.SeverityCritical, cmp.Or(v.Detail, v.GuestAnswers.Detail)
-	case damaged, running && lacksBackup:
-	case running && hasDoubt(v.GuestAnswers):
-		c.Summary = v.GuestAnswers.Detail
-	case running && hasDoubt(v.FailoverWorks):
-		c.Summary = v.FailoverWorks.Detail
-	case archiveProblem(v.Archive) != "":
-		c.Summary = archiveProblem(v.Archive)
-	default:
-		return nil
-	}
-	return client.Conditions{c}
 }

@@ -68,7 +68,7 @@ func fenceTest() *cobra.Command {
 			if !yes {
 				return fmt.Errorf("this cuts the power of whatever the device of %s controls, without a shutdown: check its address with tandem fence list, then add --yes", list[0])
 			}
-			err := a.waiter(c.ErrOrStderr(), nil).run(ctx, false, nil, func(ctx context.Context) error { return a.client().TestFenceDevice(ctx, list[0]) })
+			err := a.waiter(c.ErrOrStderr()).run(ctx, false, nil, func(ctx context.Context) error { return a.client().TestFenceDevice(ctx, list[0]) })
 			if err != nil {
 				return err
 			}

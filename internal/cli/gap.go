@@ -4,7 +4,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -13,11 +12,8 @@ import (
 )
 
 // warnOfGaps names the VMs that a move will leave without a backup. It never asks for confirmation,
-// because scripts run these commands. It takes the answer of MoveGaps or EvacuationGaps.
-func warnOfGaps(w io.Writer, list []client.Gap, err error) {
-	if errors.Is(err, client.ErrOlder) {
-		fmt.Fprintln(w, "warning: the daemon on this host runs an older release, so a VM with FT is not protected while it moves")
-	}
+// because scripts run these commands.
+func warnOfGaps(w io.Writer, list []client.Gap) {
 	for _, g := range list {
 		fmt.Fprintf(w, "warning: %s will not be protected until it has a new backup: %s\n", g.VM, g.Reason)
 	}
@@ -30,7 +26,7 @@ func tryMove(ctx context.Context, w io.Writer, a *asks, vm string, q client.Move
 		return err
 	}
 	return a.print(w, list, func(w io.Writer) {
-		warnOfGaps(w, list, nil)
+		warnOfGaps(w, list)
 		if len(list) == 0 {
 			fmt.Fprintf(w, "moving the %s to %s would not interrupt the protection of %s\n", q.Role, q.To, vm)
 		}

@@ -4,7 +4,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -50,9 +49,6 @@ func confirmLoss(w io.Writer, host string, yes bool, answer error, force func() 
 // dataOn lists the disks and snapshots that only a host has, apart from the disks that leave with some replicas.
 func dataOn(ctx context.Context, daemon *client.Client, host string, replicas []copied) ([]copied, error) {
 	only, err := daemon.OnlyCopies(ctx, host)
-	if errors.Is(err, client.ErrOlder) {
-		return nil, nil
-	}
 	var list []copied
 	for _, c := range only {
 		if c.Kind != client.AttachedCopy || !slices.ContainsFunc(replicas, func(r copied) bool { return r.VM == c.VM }) {

@@ -17,7 +17,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
@@ -188,8 +187,14 @@ func moveDiskCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			task := a.waiter(c.ErrOrStderr(), older.DiskMove(daemon, before, slot))
-			if err := task.run(ctx, leave, nil, move); err != nil || leave {
+			task := a.waiter(c.ErrOrStderr())
+			if err := task.ask(ctx, move); err != nil {
+				return err
+			}
+			if err := task.join(ctx, list[0], client.TaskDiskMove); err != nil {
+				return err
+			}
+			if err := task.waitUnless(ctx, leave, nil); err != nil || leave {
 				return err
 			}
 			if v, err := task.vm(ctx, list[0]); err == nil {
@@ -252,9 +257,9 @@ func moveCommand(use, short, long, role string) *cobra.Command {
 // moveCopy moves a copy of a VM, and returns the VM as it is then.
 func moveCopy(ctx context.Context, stderr io.Writer, a *asks, vm string, q client.MoveRequest, leave bool) (client.VMInfo, error) {
 	daemon := a.client()
-	gaps, err := daemon.MoveGaps(ctx, vm, q)
-	warnOfGaps(stderr, gaps, err) // Move reports other errors
-	task := a.waiter(stderr, older.Move(daemon, vm, q))
+	gaps, _ := daemon.MoveGaps(ctx, vm, q) // Move reports an error
+	warnOfGaps(stderr, gaps)
+	task := a.waiter(stderr)
 	if err := task.run(ctx, leave, nil, func(ctx context.Context) error { return daemon.Move(ctx, vm, q) }); err != nil || leave {
 		return client.VMInfo{}, err
 	}

@@ -192,7 +192,7 @@ func clusterRows(info client.Info) (rows []overviewRow) {
 }
 
 func vmRow(v client.VMInfo) overviewRow {
-	list := conditionsOf(v)
+	list := v.Conditions
 	row := overviewRow{Level: level(list.Level()), Kind: "VM", Name: v.Name, State: stateOf(v, list), Detail: v.Detail}
 	row.Conditions = list.Where(func(c client.Condition) bool { return c.Kind != condition.Off && c.Kind != condition.FTOff }) // the state says those
 	if v.Power && !v.Off() && v.Primary != nil {

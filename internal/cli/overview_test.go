@@ -13,11 +13,13 @@ import (
 
 // The overview puts the worst first, and takes its level from that. What is off or accepted needs no attention.
 func TestOverview(t *testing.T) {
-	vm := func(name string, a client.Answer) client.VMInfo {
-		return client.VMInfo{VM: client.VM{Name: name, Power: true}, Primary: &client.CopyInfo{Node: "a", State: "running"}, GuestAnswers: a}
+	vm := func(name string, a client.Answer, list ...client.Condition) client.VMInfo {
+		return client.VMInfo{VM: client.VM{Name: name, Power: true}, Primary: &client.CopyInfo{Node: "a", State: "running"}, GuestAnswers: a, Conditions: list}
 	}
 	vms := []client.VMInfo{vm("good", client.Answer{Verdict: client.Yes}), {VM: client.VM{Name: "off"}, GuestAnswers: client.Answer{Verdict: client.No}},
-		vm("accepted", client.Answer{Verdict: client.NotKnown, Accepted: true}), vm("doubtful", client.Answer{Verdict: client.NotKnown}), vm("dead", client.Answer{Verdict: client.No})}
+		vm("accepted", client.Answer{Verdict: client.NotKnown, Accepted: true}),
+		vm("doubtful", client.Answer{Verdict: client.NotKnown}, client.Condition{ID: "doubtful", Severity: client.SeverityWarning}),
+		vm("dead", client.Answer{Verdict: client.No}, client.Condition{ID: "dead", Severity: client.SeverityCritical})}
 	lost := []client.Component{{Kind: client.KindWitness, Name: "w", State: client.Down}}
 	for want, o := range map[string]overview{
 		"OK: nothing needs attention":                                   overviewOf(client.Info{}, vms[:3]),

@@ -29,18 +29,11 @@ func clusterDead() *cobra.Command {
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			q.Off = list
 			if !q.AcceptRisk && !q.DryRun {
-				switch err := askBeforeDead(ctx, c, a, &q); {
-				case errors.Is(err, client.ErrOlder):
-				case err != nil:
+				if err := askBeforeDead(ctx, c, a, &q); err != nil {
 					return err
 				}
 			}
 			answer, err := a.client().Dead(ctx, q)
-			if errors.Is(err, client.ErrOlder) && !q.DryRun && !q.FromStale {
-				if answer.Continued, err = a.client().Continue(ctx, client.ContinueRequest{Off: list, AcceptRisk: q.AcceptRisk}); errors.Is(err, client.ErrOlder) || err == nil && answer.Quorum {
-					return declareDead(ctx, a.client(), list)
-				}
-			}
 			if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 				return errors.New("the daemon has ended before it answered: when it is back, run the same command again, which finishes what is left")
 			} else if err != nil {
@@ -134,26 +127,11 @@ func printDead(w io.Writer, a *asks, q client.DeadRequest, answer client.Rescue)
 				fmt.Fprintf(w, "%s stays off. It %s. Bring its other server back, or run 'tandem start %[1]s --from-stale %[3]s --yes'.\n", f.VM, f.Text, f.Host)
 			}
 		}
-		if answer.VMs == nil { // from an older daemon
-			for _, c := range answer.Stale {
-				fmt.Fprintf(w, "%s was not waiting here, so its disks may be stale: they were last written at %s. Bring its other server back, or run 'tandem start %s --from-stale %s'.\n",
-					c.VM, c.Written.Local().Format(time.DateTime+" MST"), c.VM, c.Host)
-			}
-		}
 	})
 	if err == nil && q.FromStale && !q.DryRun && slices.ContainsFunc(answer.VMs, func(f client.Forecast) bool { return f.Fate == client.FateWaits }) {
 		err = errors.New("not all VMs continue: see above")
 	}
 	return err
-}
-
-func declareDead(ctx context.Context, daemon *client.Client, hosts []string) error {
-	for _, host := range hosts {
-		if err := daemon.ChangeNode(ctx, host, client.NodeChange{Dead: new(true)}); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // leaveTime is how long a daemon may take to come back without its cluster.

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/replay"
 	"tandem/internal/host"
@@ -76,7 +75,7 @@ func (r *rewindFlags) run(ctx context.Context, c *cobra.Command, a *asks, vm str
 
 // runArchiveJob begins a task for the history of a VM, waits for it, and returns it as the routes of archives do.
 func runArchiveJob(ctx context.Context, c *cobra.Command, a *asks, vm string, leave bool, begin func(context.Context) (client.ArchiveJob, error)) (job client.ArchiveJob, err error) {
-	task := a.waiter(c.ErrOrStderr(), older.Job(a.client(), vm, &job))
+	task := a.waiter(c.ErrOrStderr())
 	if err := task.run(ctx, leave, nil, func(ctx context.Context) (err error) { job, err = begin(ctx); return err }); err != nil {
 		return job, err
 	}

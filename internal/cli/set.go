@@ -40,7 +40,7 @@ func setCommand() *cobra.Command {
 			if c.Flags().Changed("backups") && s.Backups == 0 {
 				return usageError{errors.New("--backups 0: choose 1 or 2, or run tandem ft disable")}
 			}
-			// These three have fields of their own, which older daemons understand too.
+			// These three have fields of their own.
 			q.CPUs, q.Memory, q.Service = take(q.Settings, "cpus", &s.CPUs), take(q.Settings, "memory", &s.Memory), take(q.Settings, "service_port", &s.Service)
 			daemon := a.client()
 			tellAgents := func() {}

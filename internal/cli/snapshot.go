@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/older"
 )
 
 func snapshotCommand() *cobra.Command {
@@ -37,10 +36,9 @@ func takeSnapshotCommand() *cobra.Command {
 	var leave bool
 	c := asking("create NAME", "Take a snapshot of a VM's memory and disks", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			var begun client.SnapshotBegun
 			var s client.SnapshotInfo
-			err := a.waiter(c.ErrOrStderr(), older.Snapshot(a.client(), list[0], &begun)).run(ctx, leave, &s, func(ctx context.Context) (err error) {
-				begun, err = a.client().TakeSnapshot(ctx, list[0])
+			err := a.waiter(c.ErrOrStderr()).run(ctx, leave, &s, func(ctx context.Context) error {
+				_, err := a.client().TakeSnapshot(ctx, list[0])
 				return err
 			})
 			if err != nil || leave {
@@ -68,7 +66,7 @@ func restoreSnapshotCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &list[0]))
+			task := a.waiter(c.ErrOrStderr())
 			if err := task.ask(ctx, restore); err != nil {
 				return err
 			}

@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host"
 	"tandem/internal/host/snapshot"
@@ -40,15 +39,15 @@ func importSnapshotCommand() *cobra.Command {
 			if verifyOnly {
 				return verifyStream(c, a, stream)
 			}
-			var done client.Imported
-			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &done.VM))
-			if done, err = sendStream(client.WithTaskID(ctx, task.id), c, a, stream, q); err != nil {
+			task := a.waiter(c.ErrOrStderr())
+			done, err := sendStream(client.WithTaskID(ctx, task.id), c, a, stream, q)
+			if err != nil {
 				return err
 			}
 			for _, text := range done.Warnings {
 				fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %s\n", text)
 			}
-			if done.Created {
+			if done.Created && task.exists(ctx) {
 				if err := task.waitUnless(ctx, leave, nil); err != nil {
 					return err
 				}

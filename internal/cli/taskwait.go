@@ -24,12 +24,11 @@ type taskView func(context.Context) (client.Task, error)
 type waiter struct {
 	daemon *client.Client
 	stderr io.Writer
-	id     string   // empty once it is known that there is no such task
-	older  taskView // stands in for the task then, if it is not nil
+	id     string
 }
 
-func (a *asks) waiter(stderr io.Writer, older taskView) *waiter {
-	return &waiter{daemon: a.client(), stderr: stderr, id: client.NewTaskID(), older: older}
+func (a *asks) waiter(stderr io.Writer) *waiter {
+	return &waiter{daemon: a.client(), stderr: stderr, id: client.NewTaskID()}
 }
 
 // ask makes the request that begins the task. The request has succeeded if the task exists, even if its answer was lost.
@@ -80,7 +79,7 @@ func (w *waiter) waitUnless(ctx context.Context, leave bool, result any) error {
 func (w *waiter) wait(ctx context.Context) (client.Task, error) {
 	lines := taskLines{w: w.stderr}
 	for ; ; <-after() {
-		switch t, err := w.look(ctx, w.view); {
+		switch t, err := w.look(ctx, w.task); {
 		case ctx.Err() != nil:
 			return t, w.interrupted(ctx)
 		case err != nil || t.Over():
@@ -96,14 +95,24 @@ func (w *waiter) wait(ctx context.Context) (client.Task, error) {
 
 func (w *waiter) task(ctx context.Context) (client.Task, error) { return w.daemon.Task(ctx, w.id) }
 
-func (w *waiter) view(ctx context.Context) (client.Task, error) {
-	if w.id != "" {
-		if t, err := w.task(ctx); w.older == nil || !isUnknown(err) {
-			return t, err
-		}
-		w.id = ""
+// exists reports whether the request has begun a task. A new VM without disks to fill needs none.
+func (w *waiter) exists(ctx context.Context) bool {
+	_, err := w.look(ctx, w.task)
+	return !client.Missing(err)
+}
+
+// join follows a VM's newest task of a kind, if the request has only repeated the one that began that task.
+func (w *waiter) join(ctx context.Context, vm string, kind client.TaskKind) error {
+	if w.exists(ctx) {
+		return nil
 	}
-	return w.older(ctx)
+	all, err := w.daemon.Tasks(ctx, vm)
+	for _, t := range all {
+		if t.Kind == kind {
+			w.id = t.ID
+		}
+	}
+	return err
 }
 
 // vm returns a VM as the task has left it, with the same patience.
@@ -115,8 +124,6 @@ func (w *waiter) vm(ctx context.Context, name string) (v client.VMInfo, err erro
 	return v, err
 }
 
-func isUnknown(err error) bool { return client.Missing(err) || errors.Is(err, client.ErrOlder) }
-
 // restartPatience is how long a command waits for a daemon that restarts, or that cannot reach etcd.
 const restartPatience = 5 * time.Minute
 
@@ -124,7 +131,7 @@ const restartPatience = 5 * time.Minute
 func (w *waiter) look(ctx context.Context, view taskView) (client.Task, error) {
 	for began, told := time.Now(), false; ; <-after() {
 		switch t, err := view(ctx); {
-		case err == nil || isUnknown(err) || ctx.Err() != nil:
+		case err == nil || client.Missing(err) || ctx.Err() != nil:
 			return t, err
 		case time.Since(began) > restartPatience:
 			return t, fmt.Errorf("%w; tandem task list then shows what became of the task", err)
@@ -144,8 +151,6 @@ func (w *waiter) interrupted(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	switch t, err := w.task(ctx); {
-	case w.id == "" || errors.Is(err, client.ErrOlder):
-		return fmt.Errorf("%s, but the work continues: tandem events shows its result", why)
 	case client.Missing(err):
 		return fmt.Errorf("%s before a task began: if 'tandem task list' shows one after all, 'tandem task cancel %s' cancels it", why, w.id)
 	case t.Committed || t.Over() || t.State == client.TaskUndoing:
@@ -170,7 +175,7 @@ func (w *waiter) showMeanwhile(ctx context.Context) (stop func()) {
 // the request, so the request is repeated if the daemon restarts.
 func (a *asks) download(ctx context.Context, stderr io.Writer, request func(context.Context) error) error {
 	for {
-		w := a.waiter(stderr, nil)
+		w := a.waiter(stderr)
 		stop := w.showMeanwhile(ctx)
 		err := request(client.WithTaskID(ctx, w.id))
 		stop()

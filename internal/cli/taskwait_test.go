@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"tandem/client"
-	"tandem/internal/cluster/older"
 )
 
 // scriptedDaemon gives one answer after another, and repeats the last. An empty one is a connection that breaks.
@@ -31,18 +30,16 @@ func (d *scriptedDaemon) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader(answer))}, nil
 }
 
-// A command follows its task through lost answers, and a daemon without tasks by its VM. It does not wait for a VM that is gone.
+// A command follows its task through lost answers.
 func TestWaiter(t *testing.T) {
-	const running, olderDaemon = `{"state": "running"}`, `{"error": "there is no GET /v1/tasks/k3vq7m2a: see the routes"}`
+	const running = `{"state": "running"}`
 	for want, answers := range map[string]scriptedDaemon{
-		"<nil>":                        {"", "", running, "", `{"state": "done"}`},
-		"no room":                      {"{}", running, `{"state": "failed", "error": "no room"}`},
-		"stopped before it answered":   {"", `{"error": "there is no task"}`},
-		"stays where it is: too small": {"{}", olderDaemon, `{"move": {"to": "b"}}`, `{"move": {"to": "b", "over": "too small"}}`},
-		"there is no VM db":            {"{}", olderDaemon, `{"error": "there is no VM db"}`},
+		"<nil>":                      {"", "", running, "", `{"state": "done"}`},
+		"no room":                    {"{}", running, `{"state": "failed", "error": "no room"}`},
+		"stopped before it answered": {"", `{"error": "there is no task"}`},
 	} {
 		daemon, q := client.NewClientOver(&answers), client.MoveRequest{To: "b"}
-		w := waiter{daemon, io.Discard, "k3vq7m2a", older.Move(daemon, "db", q)}
+		w := waiter{daemon, io.Discard, "k3vq7m2a"}
 		if err := w.run(t.Context(), false, nil, func(ctx context.Context) error { return daemon.Move(ctx, "db", q) }); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%v; want %q", err, want)
 		}
@@ -50,9 +47,20 @@ func TestWaiter(t *testing.T) {
 	interrupted, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	for answer, want := range map[string]string{running: "'tandem task cancel k3vq7m2a'", `{"committed": true}`: "too late"} {
-		w := waiter{client.NewClientOver(&scriptedDaemon{answer}), io.Discard, "k3vq7m2a", nil}
+		w := waiter{client.NewClientOver(&scriptedDaemon{answer}), io.Discard, "k3vq7m2a"}
 		if _, err := w.wait(interrupted); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("after Ctrl-C: %v; want %q", err, want)
+		}
+	}
+}
+
+// A request that repeats an earlier one begins no task, so its command follows the task of the earlier one.
+func TestJoinTask(t *testing.T) {
+	const all = `[{"id": "old", "kind": "disk-move"}, {"id": "earlier", "kind": "disk-move"}, {"id": "other", "kind": "snapshot"}]`
+	for want, answers := range map[string]scriptedDaemon{"own": {"{}", all}, "earlier": {`{"error": "there is no task"}`, all}} {
+		w := waiter{client.NewClientOver(&answers), io.Discard, "own"}
+		if err := w.join(t.Context(), "db", client.TaskDiskMove); err != nil || w.id != want {
+			t.Errorf("it follows %s, %v; want %s", w.id, err, want)
 		}
 	}
 }

@@ -103,7 +103,7 @@ func tokenCreate() *cobra.Command {
 		"admin role can also create and delete VMs, hosts and tokens.\n\n" +
 		"With --vm the token sees and changes only the VMs whose names match, and nothing that belongs to\n" +
 		"the whole cluster. As an admin it creates VMs only with replicated disks, and only from images\n" +
-		"whose names match --vm or --image. Hosts with an older tandem refuse such a token.\n\n" +
+		"whose names match --vm or --image.\n\n" +
 		"The token is printed only once. The cluster stores only its hash."
 	f := c.Flags()
 	f.StringVar(&role, "role", "", "view, operate or admin")
@@ -136,7 +136,7 @@ func mayChangeCA(ctx context.Context, daemon *client.Client) bool {
 		return err == nil && info.Cluster != ""
 	}
 	return slices.ContainsFunc(list, func(i client.CertificateInfo) bool {
-		known := i.Until.Unix() > 0 // an older daemon never reports its certificate
+		known := i.Until.Unix() > 0 // a machine that is off may never have reported its certificate
 		return i.Under && known
 	})
 }

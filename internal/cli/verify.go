@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/vmspec"
 )
 
@@ -41,11 +40,10 @@ func verifyDiskCommand() *cobra.Command {
 				}
 				return a.print(c.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, verificationLine(&v)) })
 			}
-			var before client.Verification
 			var run *client.VerifyRun
-			task := a.waiter(c.ErrOrStderr(), older.Verification(daemon, vm, &before))
-			err = task.run(ctx, leave, &run, func(ctx context.Context) (err error) {
-				before, err = daemon.Verify(ctx, vm, client.VerifyRequest{Rate: bytes, Use: use})
+			task := a.waiter(c.ErrOrStderr())
+			err = task.run(ctx, leave, &run, func(ctx context.Context) error {
+				_, err := daemon.Verify(ctx, vm, client.VerifyRequest{Rate: bytes, Use: use})
 				return err
 			})
 			if run == nil || run.Running || run.Error != "" {
@@ -153,7 +151,7 @@ func awaitRepair(ctx context.Context, stderr io.Writer, a *asks, first client.Ta
 		}
 		return all[i].ID
 	}
-	fetch := a.waiter(stderr, nil)
+	fetch := a.waiter(stderr)
 	fetch.id = later(client.TaskArchiveFetch)
 	for began := time.Now(); fetch.id == ""; fetch.id = later(client.TaskArchiveFetch) {
 		if <-after(); time.Since(began) > repairTime || ctx.Err() != nil {

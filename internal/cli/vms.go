@@ -16,7 +16,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cli/assemble"
-	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 	"tandem/internal/image"
@@ -28,8 +27,8 @@ func vmCommands() []*cobra.Command {
 	group(ft)
 	ft.AddCommand(
 		ftEnable(), ftDisable(), ftStatus(), acceptCommand(), testFailover(),
-		moveCommand("migrate-backup", "Move a VM's backup to another host", "The old backup stops only when the new one can take over, so the VM stays protected. If a daemon or\n"+
-			"a copy of an older release makes that impossible, the command prints a warning before it starts.", "backup"))
+		moveCommand("migrate-backup", "Move a VM's backup to another host", "The old backup stops only when the new one can take over, so the VM stays protected. If no other\n"+
+			"server has room for that, the command prints a warning before it starts.", "backup"))
 	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}
 	group(disk)
 	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), verifyDiskCommand(), listDisksCommand(), deleteDiskCommand(), acceptDriveCommand())
@@ -103,23 +102,14 @@ func createCommand() *cobra.Command {
 			}
 			q.Start, s.Service = q.Start || wait.port != 0, cmp.Or(s.Service, wait.port)
 			began := time.Now()
-			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &q.Name))
-			create := func(ctx context.Context) error { return a.client().Create(ctx, q) }
-			err := task.ask(ctx, create)
-			if errors.Is(err, client.ErrOlder) && len(q.FromImage) > 0 { // such a daemon knows no image's hardware
-				q.FromImage = nil
-				err = a.client().Create(ctx, q)
-			}
-			if errors.Is(err, client.ErrOlder) && s.Service != 0 && !c.Flags().Changed("service-port") {
-				s.Service = 0 // we look for the service ourselves; the dashboard won't
-				err = a.client().Create(ctx, q)
-			}
-			if err != nil {
+			task := a.waiter(c.ErrOrStderr())
+			if err := task.ask(ctx, func(ctx context.Context) error { return a.client().Create(ctx, q) }); err != nil {
 				return err
 			}
 			warnOfSinglePoints(ctx, c, a, q.Name)
 			printWarnings(ctx, c.ErrOrStderr(), a.client(), q.Name, began)
-			if t, _ := task.view(ctx); task.id != "" || t.State != client.TaskDone {
+			var err error
+			if task.exists(ctx) {
 				err = awaitDisks(ctx, c, a, task, leave, q.Name, 0)
 			} else if q.Start && !leave {
 				err = awaitRunning(ctx, c.ErrOrStderr(), a.client(), q.Name, 0)
@@ -182,10 +172,6 @@ func cpusOf(n int) string {
 // try says what would come of a VM.
 func try(ctx context.Context, w io.Writer, a *asks, q client.CreateRequest) error {
 	v, err := a.client().Try(ctx, q)
-	if errors.Is(err, client.ErrOlder) && len(q.FromImage) > 0 {
-		q.FromImage = nil
-		v, err = a.client().Try(ctx, q)
-	}
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,6 @@ const (
 	StartPrimary   Kind = iota + 1 // on To, claiming the epoch after Epoch
 	CloneBackup                    // from the primary to To
 	StopBackup                     // on From
-	MigrateBackup                  // from From to To
 	MigratePrimary                 // first step: clone to To; SwapRoles follows when that is Protected
 	SwapRoles                      // the primary on From becomes the backup, the backup on To the primary
 	ColdRestart                    // on To, claiming the epoch after Epoch, by Evidence
@@ -63,7 +62,7 @@ type Action struct {
 }
 
 var (
-	kindNames     = [...]string{"nothing", "start primary", "clone backup", "stop backup", "migrate backup", "migrate primary", "swap roles", "cold restart", "power off", "delete", "add backup"}
+	kindNames     = [...]string{"nothing", "start primary", "clone backup", "stop backup", "migrate primary", "swap roles", "cold restart", "power off", "delete", "add backup"}
 	evidenceNames = [...]string{"none", "proven dead", "claim and fence"}
 	causeNames    = [...]string{"none", "asked for", "copy lost", "host is evacuated", "label missing", "failure domain shared", "anti-affinity group shared", "host overfull", "host shared", "second backup missing", "host cannot serve the VM"}
 	hostNames     = [...]string{"unknown", "up", "suspect", "down"}

@@ -64,7 +64,7 @@ func (v *vm) hasSeveralBackups() bool {
 	if len(v.live) != 1 {
 		return len(v.live) > 1
 	}
-	return v.want.FT && v.in.Several || v.live[0].Copy != v.in.Backup
+	return v.want.FT || v.live[0].Copy != v.in.Backup
 }
 
 func (v *vm) hasBackupOn(host int) bool {
@@ -204,7 +204,7 @@ func (p *planner) actSeveral(v *vm) {
 	if p.add(v, from, successor, cause) || cause == 0 {
 		return
 	}
-	impossible := v.status.Hold == NoHost || v.status.Hold == OlderRelease
+	impossible := v.status.Hold == NoHost
 	forced := cause == HostEvacuated && p.sites[from].Evacuation == Force && (impossible || v.status.Hold == BackingOff)
 	canLeave := successor != none || from != v.primary
 	handsOverAnyway := impossible && successor != none && (cause == Asked || cause == GroupShared)
@@ -231,9 +231,6 @@ func (p *planner) remove(v *vm, successor int, cause Cause) {
 // add plans one more backup: a missing one, or the replacement of the copy on the host from.
 func (p *planner) add(v *vm, from, successor int, cause Cause) bool {
 	switch until := p.backoff(v.in); {
-	case !v.in.Several:
-		v.status.Hold = OlderRelease
-		return false
 	case !v.in.Arbiter:
 		v.status.Hold = NoClaim
 		return false

@@ -13,7 +13,6 @@ import (
 // withBackups is a VM whose copies support several backups.
 func withBackups(name, primary string, backups ...string) Instance {
 	in := running(name, primary, "")
-	in.Several = true
 	var list []Copy
 	for _, host := range backups {
 		list = append(list, Copy{host, Protected})
@@ -72,8 +71,6 @@ func TestSeveralBackups(t *testing.T) {
 			"+b-3 protected; no host is suitable: a-1 has a copy of the VM already (like 2 more); two copies share a failure domain"},
 		{"two racks, required", "a b b", "a-1 b-2", changes{two, require},
 			"protected; 1 of 2 backups; no host is suitable: b-3 is in the failure domain of the other copy"},
-		{"an older release", "a b c", "a-1 b-2", changes{two, func(s *scene) { s.Observed.VMs[0].Several = false }},
-			"protected; 1 of 2 backups; " + OlderRelease.String()},
 		{"one backup is enough", "a b a", "a-1 b-2 a-3", nil, "-a-3 protected"},
 		{"FT is disabled", "a b c", "a-1 b-2 c-3", changes{func(s *scene) { s.Desired.VMs[0].FT = false }}, "-b-2 -c-3 not protected: disabled"},
 		{"primary to a free host", "a b c", "a-1 b-2", changes{move(PrimaryRole, "c-3")}, "+c-3 >c-3 protected"},

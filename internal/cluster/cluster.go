@@ -23,7 +23,6 @@
 //	StartPrimary    there is no copy
 //	CloneBackup     FT VMotion: a backup beside the running primary
 //	AddBackup       one more backup: a missing one, or the first step of a move
-//	MigrateBackup   the backup moves, where the VM can have only one at a time
 //	SwapRoles       the backup becomes the primary
 //	MigratePrimary  of a VM without backup: clone to the new host, then SwapRoles
 //	ColdRestart     all copies are lost: start from disk, in a new epoch
@@ -247,7 +246,7 @@ type Instance struct {
 	Version  Version  // of the running primary
 	Primary  Copy
 	Backup   Copy
-	Next     Copy // being made: the new backup of MigrateBackup, the new primary of ColdRestart
+	Next     Copy // being made: the new primary of ColdRestart
 	Doing    Kind // under way at the owner without showing in a copy: SwapRoles, StopBackup, PowerOff, Delete; cleared when its node restarts
 	Progress int  // of the copy being made, per mille
 
@@ -256,7 +255,6 @@ type Instance struct {
 	Answers bool // its guest has booted far enough for others that depend on it
 
 	More       []Copy   // the backups after Backup
-	Several    bool     // its copies and all daemons support more than one backup
 	Regrouping bool     // the primary is dropping a backup, or waits for one to reconnect
 	Claimants  []string // hosts with a backup process that may still claim the VM, even if it is no longer wanted
 

@@ -159,45 +159,29 @@ func (p *planner) silence(v *vm) Tick {
 	return last
 }
 
-// pair looks after a primary that has a backup.
+// pair looks after a VM without FT that has a backup, which it needs only for a move.
 func (p *planner) pair(v *vm) (level, bool) {
 	in := v.in
 	leave := p.mustLeave(v, v.primary)
-	if leave == 0 && !v.want.FT && v.conflict && !v.meets(v.backup, false) {
+	if leave == 0 && v.conflict && !v.meets(v.backup, false) {
 		leave = GroupShared
 	}
-	here := v.moving() && v.backup == v.target && !p.unfit(v, v.backup) // the primary's new place has the backup already
-	if here {
+	if v.moving() && v.backup == v.target && !p.unfit(v, v.backup) { // the primary's new place has the backup already
 		leave = Asked
 	}
 	switch {
 	case in.Backup.Host == in.Primary.Host:
 		return v.need(ending, StopBackup, HostShared)
-	case !v.want.FT && leave == 0:
+	case leave == 0:
 		return v.need(ending, StopBackup, Asked)
 	case in.Backup.State != Protected:
 		return p.hold(v, InProgress, "")
 	case v.backup == none || p.sites[v.backup].State != Up:
 		return 0, false // the primary hears it; for moves the cluster must, too
-	case !v.want.FT && p.unfit(v, v.backup):
+	case p.unfit(v, v.backup):
 		return v.need(ending, StopBackup, HostUnfit)
-	case !v.want.FT:
-		return v.need(evacuating, SwapRoles, leave)
 	}
-	if v.backupsWanted() > 1 {
-		v.status.Hold = OlderRelease
-	}
-	v.status.SharedDomain = p.sites[v.primary].domain == p.sites[v.backup].domain
-	if v.moving() && !here {
-		return v.need(evacuating, MigrateBackup, Asked)
-	}
-	if c := p.mustLeave(v, v.backup); c != 0 && !here {
-		return v.need(evacuating, MigrateBackup, c)
-	}
-	if leave != 0 {
-		return v.need(evacuating, SwapRoles, leave)
-	}
-	return repairing, v.status.SharedDomain || v.conflict || p.sites[v.backup].over > 0
+	return v.need(evacuating, SwapRoles, leave)
 }
 
 // single looks after a primary without a backup.
@@ -264,14 +248,8 @@ func (p *planner) act(v *vm) {
 			a.repair = GroupShared
 		}
 		p.try(v, v.todo, a)
-	case MigrateBackup:
-		if !p.try(v, MigrateBackup, p.clone(v)) && v.status.Hold == NoHost && p.sites[v.backup].Evacuation == Force {
-			p.emit(v, StopBackup, none)
-		}
 	case SwapRoles:
-		p.swap(v)
-	default:
-		p.repair(v)
+		p.emit(v, SwapRoles, v.backup)
 	}
 }
 
@@ -311,59 +289,8 @@ func (p *planner) try(v *vm, k Kind, a *ask) bool {
 		return false
 	}
 	p.take(a, to)
-	if k == MigrateBackup {
-		p.sites[v.backup].over -= a.size.Memory + p.policy.Overhead
-	}
 	p.emit(v, k, to)
 	return true
-}
-
-// swap moves the primary off its host. Of a protected VM only when the next
-// backup will have a place, which is booked: swapping all VMs of a host at once
-// would leave most of them waiting for a clone. An operator who asks for it by name
-// may not have another host.
-func (p *planner) swap(v *vm) {
-	if v.want.FT && v.cause != Asked {
-		a := p.clone(v)
-		a.beside, a.from = v.backup, v.backup
-		forced := p.sites[v.primary].Evacuation == Force
-		if !p.try(v, SwapRoles, a) && v.status.Hold == NoHost && forced {
-			p.emit(v, SwapRoles, v.backup)
-		}
-		return
-	}
-	p.emit(v, SwapRoles, v.backup)
-}
-
-// repair moves a protected VM's backup, or swaps its copies, to end a complaint.
-// If it can't be ended nothing moves.
-func (p *planner) repair(v *vm) {
-	a := p.clone(v)
-	if v.status.SharedDomain {
-		a.repair, v.cause = DomainShared, DomainShared
-		if p.try(v, MigrateBackup, a) {
-			return
-		}
-	}
-	if v.conflict && !v.meets(v.backup, false) {
-		v.cause = GroupShared
-		v.status.Hold = NoHold
-		p.emit(v, SwapRoles, v.backup)
-		for _, g := range v.groups {
-			g.primaries.add(v.backup)
-		}
-		return
-	}
-	if v.conflict {
-		a.repair, v.cause = GroupShared, GroupShared
-		if p.try(v, MigrateBackup, a) {
-			return
-		}
-	}
-	if p.sites[v.backup].over > 0 {
-		a.repair, v.cause = HostOverfull, HostOverfull
-		p.try(v, MigrateBackup, a)
-	}
 }
 
 // emit adds an action; to is the host of its copy.
@@ -379,8 +306,6 @@ func (p *planner) emit(v *vm, k Kind, to int) {
 		}
 	case CloneBackup, MigratePrimary, AddBackup:
 		a.From, a.To = in.Primary.Host, p.sites[to].Name
-	case MigrateBackup:
-		a.From, a.To = in.Backup.Host, p.sites[to].Name
 	case StopBackup:
 		a.From = v.subject.Host
 	case SwapRoles:

@@ -99,7 +99,7 @@ func TestPlan(t *testing.T) {
 		{"no racks at all", hosts("", ""), running("db", "-1", ""), func(s *scene) { s.Desired.VMs[0].Spread = Require },
 			"clone backup db epoch 3 revision 7 by -1 from -1 to -2: copy lost"},
 		{"shared domain is repaired", hosts("a", "a", "b"), running("db", "a-1", "a-2"), nil,
-			"migrate backup db epoch 3 revision 7 by a-1 from a-2 to b-3: failure domain shared"},
+			"add backup db epoch 3 revision 7 by a-1 from a-1 to b-3: failure domain shared"},
 		{"but not to a host just up", hosts("a", "a", "b"), running("db", "a-1", "a-2"), func(s *scene) { s.host("b-3").Since = 90 },
 			"protected; no host is suitable: b-3 has been up for too short a time; both copies are in one failure domain"},
 		{"waits for a clone slot in another domain", hosts("a", "a", "b"), running("db", "a-1", ""), func(s *scene) {
@@ -189,9 +189,9 @@ func TestPlan(t *testing.T) {
 		{"host forgotten", hosts("a", "b"), running("db", "zz", ""), func(s *scene) { s.Observed.VMs[0].Fence = false },
 			"not protected: not running; a copy on an unreachable host may still be running: if that host is off, confirm it with tandem cluster dead; or give the VM an arbiter and fencing (host zz)"},
 		{"evacuate a backup", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) { s.host("b-2").Evacuation = Evacuate },
-			"migrate backup db epoch 3 revision 7 by a-1 from b-2 to c-3: host is evacuated"},
+			"add backup db epoch 3 revision 7 by a-1 from a-1 to c-3: host is evacuated"},
 		{"evacuate a primary", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").Evacuation = Evacuate },
-			"swap roles db epoch 3 revision 7 by a-1 from a-1 to b-2: host is evacuated"},
+			"add backup db epoch 3 revision 7 by a-1 from a-1 to c-3: host is evacuated"},
 		{"evacuate without a place", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").Evacuation = Evacuate },
 			"protected; no host is suitable: a-1 is being evacuated"},
 		{"evacuate without a place, forced", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").Evacuation = Force },
@@ -207,18 +207,18 @@ func TestPlan(t *testing.T) {
 		{"a label gone", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.Desired.VMs[0].Labels = []string{"ssd"}
 			s.host("a-1").Labels, s.host("c-3").Labels = []string{"ssd"}, []string{"ssd"}
-		}, "migrate backup db epoch 3 revision 7 by a-1 from b-2 to c-3: label missing"},
+		}, "add backup db epoch 3 revision 7 by a-1 from a-1 to c-3: label missing"},
 		{"overfull", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) { s.host("b-2").Memory = 4 * gib },
-			"migrate backup db epoch 3 revision 7 by a-1 from b-2 to c-3: host overfull"},
+			"add backup db epoch 3 revision 7 by a-1 from a-1 to c-3: host overfull"},
 		{"overfull, being moved", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) {
-			s.host("b-2").Memory, s.Observed.VMs[0].Next = 4*gib, Copy{"c-3", Cloning}
+			s.host("b-2").Memory, s.Observed.VMs[0].More = 4*gib, []Copy{{"c-3", Cloning}}
 		}, "protected; in progress"},
 		{"asked to move the primary to the backup", hosts("a", "b"), running("db", "a-1", "b-2"), move(PrimaryRole, "b-2"),
 			"swap roles db epoch 3 revision 7 by a-1 from a-1 to b-2: asked for"},
 		{"asked to move the primary elsewhere", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) {
 			move(PrimaryRole, "c-3")(s)
 			s.host("c-3").Free = 20 * gib
-		}, "migrate backup db epoch 3 revision 7 by a-1 from b-2 to c-3: asked for"},
+		}, "add backup db epoch 3 revision 7 by a-1 from a-1 to c-3: asked for"},
 		{"its second step", hosts("a", "b", "c"), running("db", "a-1", ""), func(s *scene) {
 			move(PrimaryRole, "c-3")(s)
 			s.host("c-3").Free = 20 * gib
@@ -236,7 +236,7 @@ func TestPlan(t *testing.T) {
 			s.host("c-3").Free = gib
 		}, "protected; no host is suitable: c-3 has too little memory"},
 		{"asked to move the backup", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), move(BackupRole, "d-4"),
-			"migrate backup db epoch 3 revision 7 by a-1 from b-2 to d-4: asked for"},
+			"add backup db epoch 3 revision 7 by a-1 from a-1 to d-4: asked for"},
 		{"the backup is there", hosts("a", "b"), running("db", "a-1", "b-2"), move(BackupRole, "b-2"), "protected"},
 		{"the primary is there", hosts("a", "b"), running("db", "a-1", "b-2"), move(PrimaryRole, "a-1"), "protected"},
 		{"both on one host", hosts("a", "b"), running("db", "a-1", "a-1"), nil,
@@ -291,13 +291,13 @@ func TestPlan(t *testing.T) {
 }
 
 // Anti-affinity holds for the primaries of a group, and only one of two that
-// met after a failover moves, by the cheapest way.
+// met after a failover moves. It first gets a further backup, so that it stays protected.
 func TestGroups(t *testing.T) {
 	s := newScene(hosts("a", "b", "c"), running("x", "a-1", "b-2"), running("y", "a-1", "c-3"))
 	for i := range s.Desired.VMs {
 		s.Desired.VMs[i].Groups = []string{"web"}
 	}
-	if d := s.plan(t); len(d.Actions) != 1 || d.Actions[0].Kind != SwapRoles || d.Actions[0].VM != "y" {
+	if d := s.plan(t); len(d.Actions) != 1 || d.Actions[0].Kind != AddBackup || d.Actions[0].VM != "y" {
 		t.Errorf("after a failover: %v", d.Actions)
 	}
 	s.Observed.VMs[1].Doing = SwapRoles

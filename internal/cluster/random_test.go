@@ -49,7 +49,7 @@ func TestRandom(t *testing.T) {
 
 // marks are what TestRandom must have met.
 var marks = []string{"crash", "cut", "rack", "return", "failover", "failure", "stale", "refused", "fenced",
-	"start primary", "clone backup", "stop backup", "migrate backup", "migrate primary", "swap roles", "cold restart", "power off"}
+	"start primary", "clone backup", "stop backup", "add backup", "migrate primary", "swap roles", "cold restart", "power off"}
 
 // The loss of a rack costs no VM more than its redundancy, which is back, in
 // other racks, before the rack returns; its return moves nothing.
@@ -146,7 +146,7 @@ func TestGarbage(t *testing.T) {
 				Failures: r.IntN(9) * r.IntN(9), FailedAt: Tick(r.IntN(200)), FailedOn: pick(), Disks: []string{pick()}[:r.IntN(2)]}
 			if round >= 8000 {
 				v.Backups, v.Move, v.To, v.From = r.IntN(MaxBackups+1), Role(r.IntN(3)), pick(), pick()
-				in.Several, in.Claimants = r.IntN(3) > 0, []string{pick()}[:r.IntN(5)/4]
+				in.Claimants = []string{pick()}[:r.IntN(5)/4]
 				if r.IntN(2) == 0 { // or too few get as far as several backups
 					v.FT, v.Power, in.Primary.State, in.Backup.State, in.Next = true, true, Running, Protected, Copy{}
 				}

@@ -31,21 +31,20 @@ func (w Word) String() string { return name(wordNames[:], uint8(w)) }
 type Hold uint8
 
 const (
-	NoHold       Hold = iota
-	InProgress        // an action is under way
-	Deciding          // a copy is lost: the other one finds out by the arbiter whether it goes on
-	Silent            // the primary's host is suspect
-	BackingOff        // a failure: tried again at Until
-	NoSlot            // hosts that fit make as many clones as they may
-	NoHost            // Fit says why
-	NoProof           // a silent copy may still run, and the VM lacks an arbiter or a fence
-	Patience          // a silent host may return: restarted at Until
-	Isolated          // most hosts are silent: no restart without proof
-	NoClaim           // a clone would need an arbiter
-	GuestOff          // the guest powered off by itself
-	Unknown           // the VM runs and nobody asked for it: nothing is done to it
-	OlderRelease      // it needs a second backup, which one of its copies or a daemon does not support
-	StartOrder        // it starts after the VM Awaited
+	NoHold     Hold = iota
+	InProgress      // an action is under way
+	Deciding        // a copy is lost: the other one finds out by the arbiter whether it goes on
+	Silent          // the primary's host is suspect
+	BackingOff      // a failure: tried again at Until
+	NoSlot          // hosts that fit make as many clones as they may
+	NoHost          // Fit says why
+	NoProof         // a silent copy may still run, and the VM lacks an arbiter or a fence
+	Patience        // a silent host may return: restarted at Until
+	Isolated        // most hosts are silent: no restart without proof
+	NoClaim         // a clone would need an arbiter
+	GuestOff        // the guest powered off by itself
+	Unknown         // the VM runs and nobody asked for it: nothing is done to it
+	StartOrder      // it starts after the VM Awaited
 )
 
 // holdNames are the sentences for operators, with the remedy where there is one.
@@ -63,7 +62,6 @@ var holdNames = [...]string{
 	"the VM has no arbiter, so it cannot get a backup",
 	"the guest powered off: run tandem start to start it again",
 	"the VM is running, but the cluster has no definition of it: create the VM again, or stop it on its host",
-	"a daemon or a copy of the VM runs a release that supports only one backup: upgrade all servers, then migrate the VM",
 	"waiting for a VM with a lower start order to answer",
 }
 

@@ -21,7 +21,6 @@ type world struct {
 	late  []Action
 	calm  bool // no faults, no failures, nothing comes late
 
-	keepsOld bool // a moving backup serves until the new one can
 	oldStays bool // a swapped primary becomes the backup
 	tight    bool // memory is short
 
@@ -41,11 +40,31 @@ type simVM struct {
 	op    Action // under way, unless its Kind is 0
 	until Tick
 	lost  Tick // since when a copy has been lost unnoticed
+
+	// successor is the host of the last backup that was added for a primary that must leave, and so may share its domain.
+	successor string
+}
+
+// copies returns the places of all its copies.
+func (v *simVM) copies() []*Copy {
+	list := []*Copy{&v.Primary, &v.Next, &v.Backup}
+	for i := range v.More {
+		list = append(list, &v.More[i])
+	}
+	return list
+}
+
+// dropBackup removes the backup on a host. The other one, if there is one, becomes the first.
+func (v *simVM) dropBackup(host string) {
+	left := slices.DeleteFunc(slices.Clone(v.Backups()), func(c Copy) bool { return c.Host == host })
+	if v.Backup, v.More = (Copy{}), nil; len(left) > 0 {
+		v.Backup, v.More = left[0], left[1:]
+	}
 }
 
 func newWorld(seed uint64) *world {
 	r := rand.New(rand.NewPCG(seed, 0))
-	w := &world{r: r, seen: map[string]int{}, keepsOld: seed&1 != 0, oldStays: seed&2 != 0, tight: seed%5 == 0}
+	w := &world{r: r, seen: map[string]int{}, oldStays: seed&2 != 0, tight: seed%5 == 0}
 	w.Policy = DefaultPolicy()
 	w.Policy.ClonesPerHost, w.Policy.Settle = 1+r.IntN(3), Tick(r.IntN(30))
 	racks := 3 + r.IntN(3)
@@ -195,7 +214,7 @@ func (w *world) down(i int, cut bool) {
 	w.seen["crash"]++
 	for i := range w.truth {
 		v := &w.truth[i]
-		for _, c := range []*Copy{&v.Primary, &v.Backup, &v.Next} {
+		for _, c := range v.copies() {
 			if alive(*c) && c.Host == w.Hosts[w.n(c.Host)].Name && w.hosts[w.n(c.Host)].crashed {
 				c.State = Dead
 				v.lost = w.Now
@@ -210,31 +229,32 @@ func (w *world) react(v *simVM) {
 		return
 	}
 	v.lost = 0
+	if at := slices.IndexFunc(v.Backups(), func(c Copy) bool { return c.State == Dead }); at >= 0 && len(v.More) > 0 {
+		v.dropBackup(v.Backups()[at].Host)
+		v.op, v.Doing = Action{}, 0
+		if v.Backup.State == Cloning { // it ends with its action
+			v.Backup.State = Dead
+		}
+	}
 	switch {
 	case v.Next.State == Starting: // a cold restart goes on by itself
 	case alive(v.Primary):
 		if v.Backup.State == Dead {
 			v.Backup.State = Lost
 			v.Epoch++
-			v.op.Epoch++
-			if !alive(v.Next) {
-				v.op, v.Doing = Action{}, 0
-			}
+			v.op, v.Doing = Action{}, 0
 		}
 		if v.Next.State == Dead {
 			v.Next = Copy{}
-			if v.op.Kind == MigrateBackup {
-				v.op = Action{}
-			}
 		}
 	case v.Backup.State == Protected:
 		w.seen["failover"]++
 		v.Primary, v.Backup, v.Next, v.op, v.Doing = Copy{v.Backup.Host, Running}, Copy{}, Copy{}, Action{}, 0
 		v.Epoch++
-		v.Owner = v.Primary.Host
+		v.Owner, v.More = v.Primary.Host, nil
 	default: // a backup that was not ready ends with its primary
 		v.op, v.Doing = Action{}, 0
-		for _, c := range []*Copy{&v.Backup, &v.Next} {
+		for _, c := range v.copies() {
 			if alive(*c) {
 				c.State = Dead
 			}
@@ -267,6 +287,7 @@ func (w *world) observe() {
 		starter := t.Next.State == Starting && w.talks(t.Next.Host)
 		if w.talks(t.Owner) && alive(t.Primary) || t.Owner == "" || starter || !t.Primary.present() {
 			*o = t.Instance
+			o.More = slices.Clone(t.More)
 			// The record of a restart says nothing of the silent copies.
 			if starter {
 				o.Primary, o.Backup = w.rumour(t.Primary), w.rumour(t.Backup)
@@ -274,6 +295,9 @@ func (w *world) observe() {
 			continue
 		}
 		o.Primary, o.Backup, o.Next = w.report(o.Primary, t), w.report(o.Backup, t), w.report(o.Next, t)
+		for i, c := range o.More {
+			o.More[i] = w.report(c, t)
+		}
 	}
 }
 
@@ -290,7 +314,7 @@ func (w *world) report(c Copy, t *simVM) Copy {
 	if !c.present() || !w.talks(c.Host) {
 		return c
 	}
-	for _, is := range []Copy{t.Primary, t.Backup, t.Next} {
+	for _, is := range t.Copies() {
 		if is.Host == c.Host && alive(is) {
 			return c
 		}
@@ -316,7 +340,7 @@ func (w *world) begin(a Action, late bool) bool {
 	switch a.Kind {
 	case StartPrimary:
 		v.Primary, v.Owner, v.Size, v.Version = Copy{a.To, Starting}, a.To, want.Size, a.Version
-		v.Backup, v.Next = Copy{}, Copy{}
+		v.Backup, v.More, v.Next = Copy{}, nil, Copy{}
 		v.Epoch++
 		v.Revision = a.Revision
 		a.Epoch++
@@ -326,12 +350,11 @@ func (w *world) begin(a Action, late bool) bool {
 		}
 		v.Next = Copy{a.To, Starting}
 	case CloneBackup, MigratePrimary:
-		v.Backup = Copy{a.To, Cloning}
-	case MigrateBackup:
-		if w.keepsOld {
-			v.Next = Copy{a.To, Cloning}
-		} else {
-			v.Backup = Copy{a.To, Cloning}
+		v.Backup, v.successor = Copy{a.To, Cloning}, ""
+	case AddBackup:
+		v.More, v.successor = []Copy{{a.To, Cloning}}, ""
+		if w.mustMove(v, want) && w.Hosts[w.n(a.To)].Domain != w.Hosts[w.n(v.Backup.Host)].Domain {
+			v.successor = a.To
 		}
 	default:
 		v.Doing = a.Kind
@@ -341,18 +364,20 @@ func (w *world) begin(a Action, late bool) bool {
 	return true
 }
 
+// mustMove reports whether a VM's primary has a reason to leave its host.
+func (w *world) mustMove(v *simVM, want VM) bool {
+	return w.Hosts[w.n(v.Primary.Host)].Evacuation != Stay || v.Ailing || len(want.Groups) > 0
+}
+
 // admits is a host's own check.
 func (w *world) admits(v *simVM, a Action, want VM) bool {
 	i := w.n(a.To)
 	used, clones := w.used(), w.clones()
 	h := w.Hosts[i]
-	for _, c := range []Copy{v.Primary, v.Backup, v.Next} {
-		if alive(c) && (c.Host == a.To || want.Spread == Require && w.Hosts[w.n(c.Host)].Domain == h.Domain && a.Kind != MigrateBackup) {
+	for _, c := range v.Copies() {
+		if alive(c) && (c.Host == a.To || want.Spread == Require && w.Hosts[w.n(c.Host)].Domain == h.Domain && (a.Kind != AddBackup || c == v.Primary)) {
 			return false
 		}
-	}
-	if a.Kind == MigrateBackup && w.Hosts[w.n(v.Primary.Host)].Domain == h.Domain {
-		return false
 	}
 	return w.talks(a.To) && used[i].Memory+want.Size.Memory+w.Policy.Overhead <= h.Memory && used[i].CPUs+want.Size.CPUs <= h.CPUs*w.Policy.CPUFactor &&
 		max(clones[i], clones[w.n(a.By)]) < w.Policy.ClonesPerHost
@@ -395,43 +420,41 @@ func (w *world) finish(v *simVM) {
 				w.seen["fenced"]++
 			}
 			want := w.Desired.VMs[slices.IndexFunc(w.Desired.VMs, func(d VM) bool { return d.Name == v.VM })]
-			v.Primary, v.Backup, v.Next = Copy{a.To, Running}, Copy{}, Copy{}
+			v.Primary, v.Backup, v.More, v.Next = Copy{a.To, Running}, Copy{}, nil, Copy{}
 			v.Owner, v.Size, v.Version, v.Revision = a.To, want.Size, a.Version, a.Revision
 			v.Epoch++
 		}
-	case CloneBackup, MigratePrimary, MigrateBackup:
+	case CloneBackup, MigratePrimary, AddBackup:
 		c := &v.Backup
-		if a.Kind == MigrateBackup && w.keepsOld {
-			c = &v.Next
+		if a.Kind == AddBackup {
+			c = &v.More[0]
 		}
 		switch {
 		case !alive(*c) || !alive(v.Primary):
 		case failed:
-			*c = Copy{}
+			v.dropBackup(a.To)
 			blame()
-		case c == &v.Next:
-			v.Backup, v.Next = Copy{v.Next.Host, Protected}, Copy{}
-			v.Epoch++
 		default:
 			c.State = Protected
 			v.Epoch++
 		}
 	case StopBackup:
-		v.Doing, v.Backup = 0, Copy{}
+		v.Doing = 0
+		v.dropBackup(a.From)
 	case SwapRoles:
 		v.Doing = 0
-		if alive(v.Primary) && v.Backup.State == Protected && !failed {
+		if alive(v.Primary) && v.BackupOn(a.To) == Protected && !failed {
 			old := v.Primary.Host
-			v.Primary, v.Owner = Copy{v.Backup.Host, Running}, v.Backup.Host
-			v.Backup = Copy{}
-			if w.oldStays {
+			v.Primary, v.Owner = Copy{a.To, Running}, a.To
+			v.dropBackup(a.To)
+			if w.oldStays && !v.Backup.present() {
 				v.Backup = Copy{old, Protected}
 			}
 			v.Epoch++
 		}
 	case PowerOff:
 		v.Doing = 0
-		v.Primary, v.Backup, v.Next, v.Revision = Copy{v.Primary.Host, PoweredOff}, Copy{}, Copy{}, a.Revision
+		v.Primary, v.Backup, v.More, v.Next, v.Revision = Copy{v.Primary.Host, PoweredOff}, Copy{}, nil, Copy{}, a.Revision
 	}
 }
 
@@ -440,7 +463,7 @@ func (w *world) used() []Size {
 	sum := make([]Size, len(w.Hosts))
 	for i := range w.truth {
 		v := &w.truth[i]
-		for _, c := range []Copy{v.Primary, v.Backup, v.Next} {
+		for _, c := range v.Copies() {
 			if alive(c) {
 				sum[w.n(c.Host)].CPUs += v.Size.CPUs
 				sum[w.n(c.Host)].Memory += v.Size.Memory + w.Policy.Overhead
@@ -454,7 +477,7 @@ func (w *world) clones() []int {
 	n := make([]int, len(w.Hosts))
 	for i := range w.truth {
 		v := &w.truth[i]
-		for _, c := range []Copy{v.Backup, v.Next} {
+		for _, c := range v.Backups() {
 			if alive(c) && (c.State == Cloning || c.State == Syncing) && alive(v.Primary) {
 				n[w.n(c.Host)]++
 				n[w.n(v.Primary.Host)]++
@@ -477,7 +500,11 @@ func (w *world) check() {
 	}
 	for i := range w.truth {
 		v := &w.truth[i]
-		for n, pair := range [][2]Copy{{v.Primary, v.Backup}, {v.Primary, v.Next}, {v.Backup, v.Next}} {
+		added := &Copy{}
+		if len(v.More) > 0 {
+			added = &v.More[0]
+		}
+		for n, pair := range [][2]Copy{{v.Primary, v.Backup}, {v.Primary, *added}, {v.Backup, *added}} {
 			a, b := pair[0], pair[1]
 			if !alive(a) || !alive(b) || v.Next.State == Starting {
 				continue
@@ -485,7 +512,7 @@ func (w *world) check() {
 			if a.Host == b.Host {
 				w.fail("%s has two copies on %s", v.VM, a.Host)
 			}
-			if n < 2 && w.Desired.VMs[i].Spread == Require && w.Hosts[w.n(a.Host)].Domain == w.Hosts[w.n(b.Host)].Domain {
+			if n < 2 && b.Host != v.successor && w.Desired.VMs[i].Spread == Require && w.Hosts[w.n(a.Host)].Domain == w.Hosts[w.n(b.Host)].Domain {
 				w.fail("%s has copies on %s and %s of one domain", v.VM, a.Host, b.Host)
 			}
 		}
@@ -505,7 +532,7 @@ func (w *world) judge(a Action, before []Action) {
 		}
 	}
 	switch a.Kind {
-	case StartPrimary, ColdRestart, CloneBackup, MigrateBackup, MigratePrimary:
+	case StartPrimary, ColdRestart, CloneBackup, AddBackup, MigratePrimary:
 		h := w.Hosts[w.n(a.To)]
 		if h.State != Up || h.Cordoned || h.Evacuation != Stay {
 			w.fail("%v, which is no host for more copies", a)

@@ -24,17 +24,15 @@ func TestUnfitHosts(t *testing.T) {
 		{"no new backup there", "", "b-2", 2, false, "b-2 lacks the VM's network or storage"},
 		{"a backup for an ailing primary", "", "a-1", 2, true, "clone backup db"},
 	} {
-		for _, several := range []bool{false, true} {
-			in := running("db", "a-1", c.backup)
-			in.Unfit, in.Ailing, in.Several = strings.Fields(c.unfit), c.ailing, several
-			d := newScene(hosts("a", "b", "c")[:c.hosts], in).plan(t)
-			got := d.VMs[0].String()
-			if len(d.Actions) > 0 {
-				got = d.Actions[0].String()
-			}
-			if !strings.Contains(got, c.want) {
-				t.Errorf("%s (several: %v): %q, want %q", c.name, several, got, c.want)
-			}
+		in := running("db", "a-1", c.backup)
+		in.Unfit, in.Ailing = strings.Fields(c.unfit), c.ailing
+		d := newScene(hosts("a", "b", "c")[:c.hosts], in).plan(t)
+		got := d.VMs[0].String()
+		if len(d.Actions) > 0 {
+			got = d.Actions[0].String()
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 }

@@ -42,8 +42,6 @@ var ofCosts = []mutant{
 		"r.cfg.Sink != nil || r.archiver != nil", "r.cfg.Sink != nil", "./internal/core/replica", "TestHashesNeedAReader", ""},
 	{"costs: a VM that has run is refused its start", "internal/cluster/place.go",
 		"v.in.New && s.room()", "s.room()", "./internal/cluster", "TestGrowthOfOtherCopies", ""},
-	{"costs: two releases come to different plans", "internal/cluster/observe/policy.go",
-		"p.Growth = 0", "p.Growth++", "./internal/cluster/node/planner", "TestGrowthWaitsForAllServers", ""},
 	{"costs: the other copies never grow", "internal/cluster/place.go",
 		"\ts.growth += p.policy.growth(size.Memory)\n", "", "./internal/cluster", "TestGrowthOfOtherCopies", ""},
 }

@@ -537,7 +537,7 @@
         "etcd_voters_heard": {"type":"integer","description":"0 for an external etcd"}
         "health": {"items":{"$ref":"#/components/schemas/Component"},"type":"array","description":"the health of the nodes, stores and switches"}
         "tasks": {"items":{"$ref":"#/components/schemas/Task"},"type":"array","description":"those that have not ended"}
-        "conditions": {"items":{"$ref":"#/components/schemas/Condition"},"description":"of the cluster, without those of VMs; null from an older daemon","type":["array","null"]}
+        "conditions": {"items":{"$ref":"#/components/schemas/Condition"},"description":"of the cluster, without those of VMs; null outside a cluster","type":["array","null"]}
         "two_servers": {"type":"boolean","description":"TwoServers says that the cluster has a tie-breaker and no witness, so its VMs are paired at best."}
         "advice": {"$ref":"#/components/schemas/Advice","description":"what to do first, if a VM is down or this host has no quorum"}
     InitRequest:
@@ -914,7 +914,7 @@
         "outputs_per_second": {"type":"number"}
         "cpu_share": {"type":"number","description":"share of one CPU that flow control allows the guest"}
         "protected": {"type":"boolean","description":"Protected is what ft status would say, which takes more than a backup in lockstep. Daemons of older versions leave it out."}
-        "guest_cpu": {"type":"number","description":"Of the guest; what a copy of an older version does not tell is left out."}
+        "guest_cpu": {"type":"number","description":"Of the guest."}
         "guest_memory_bytes": {"type":"number","description":"that its process takes of the host's"}
         "guest_disk_read_bytes_per_second": {"type":"number"}
         "guest_disk_written_bytes_per_second": {"type":"number"}
@@ -1198,7 +1198,7 @@
         "verification": {"$ref":"#/components/schemas/Verification"}
         "archive": {"$ref":"#/components/schemas/ArchiveStatus"}
         "conditions": {"items":{"$ref":"#/components/schemas/Condition"},"description":"the worst first; the status and both answers follow from them","type":["array","null"]}
-        "guest_answers": {"$ref":"#/components/schemas/Answer","description":"An older daemon gives neither answer."}
+        "guest_answers": {"$ref":"#/components/schemas/Answer"}
         "failover_works": {"$ref":"#/components/schemas/Answer"}
         "failover_seconds": {"type":"number","description":"FailoverSeconds is how long a failover after a power cut would take now; 0 until that has been measured."}
         "survives": {"type":"string","description":"Survives says in one sentence which failures of a server the VM would survive now."}

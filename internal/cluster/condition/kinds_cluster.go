@@ -101,6 +101,10 @@ var (
 	RotationDue = clusterKinds.declare("rotation-due", Meaning{Severity: info, Traits: OfCluster,
 		Means:  "All machines are upgraded from release 0.8 or earlier, so the cluster is about to replace its CA. That ends the way back to those releases.",
 		Remedy: "To keep the way back open, stop the daemon of one machine."})
+	WrongRelease = clusterKinds.declare("wrong-release", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "A machine is up with a release that is more than one release older or newer than this one. Such a server gets no new copies, and no other daemon can start while it runs.",
+		Remedy: "Install the release that the condition names, or stop the daemon on {subject}.",
+		Guide:  "upgrades.md#if-you-have-skipped-a-release", Commands: []string{"tandem nodes  # the release of each machine"}})
 	UpgradeUnfinished = clusterKinds.declare("upgrade-unfinished", Meaning{Severity: info, Traits: OfCluster,
 		Means:  "Some machines run an older release than others.",
 		Remedy: "Upgrade the remaining machines.",

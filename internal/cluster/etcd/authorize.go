@@ -112,7 +112,7 @@ func (vm vmRights) mayWrite(key, value []byte) bool {
 		_, err := decodeClaim(value)
 		return err == nil && len(value) <= maxClaim
 	}
-	return vm.owns(key, variablesKey) || vm == AnyVM && string(key) == root+"probe" // which replicas before 0.8 write
+	return vm.owns(key, variablesKey)
 }
 
 // owns reports whether a key is the one that keyOf returns for this VM.

@@ -22,7 +22,7 @@
 //	/tandem/progress/NODE       Progress: how far its replicated disks have been written
 //	/tandem/fences/NODE       changes when writes of NODE that got no answer must no longer be applied
 //	/tandem/origins/CLUSTER     Origin: a cluster that this one was recovered from
-//	/tandem/probe               what daemons before 0.8 write to see that they can
+//	/tandem/probe               unused; releases before 0.8 wrote it
 //
 // # An etcd that forgot
 //

@@ -15,7 +15,7 @@ import (
 // Inventories are not part of Load: they may be long, and placement needs none.
 const inventoriesKey = root + "snapshot-inventories/"
 
-// Inventories returns what each host has last reported, by host. An older daemon reports nothing.
+// Inventories returns what each host has last reported, by host.
 func (c *Client) Inventories(ctx context.Context) (map[string]registry.Inventory, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

@@ -6,6 +6,8 @@ import (
 	"context"
 	"encoding/json"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"tandem/internal/cluster/notify"
 )
 
@@ -17,36 +19,29 @@ const (
 // EditLedger reads the cluster's ledger of notifications, and writes it if edit has changed it. It returns
 // ErrChanged if another host was first.
 func (c *Client) EditLedger(ctx context.Context, edit func(*notify.Ledger) error) error {
-	ledger, revision, err := readRecord[notify.Ledger](ctx, c, notificationsKey)
+	l, revision, err := readRecord[notify.Ledger](ctx, c, notificationsKey)
 	if err != nil {
 		return err
 	}
-	// The annex is written only together with the ledger, so the ledger's revision guards both.
-	annex, _, err := readRecord[notify.Annex](ctx, c, annexKey)
+	// Releases up to 0.10 keep some open troubles and all instabilities in a second record. It is written only together with the
+	// ledger, so the ledger's revision guards both.
+	annex, _, err := readRecord[notify.Ledger](ctx, c, annexKey)
 	if err != nil {
 		return err
 	}
-	before := encode(ledger) + encode(annex)
-	l := ledger.Join(annex)
-	if err := edit(&l); err != nil {
+	l.Open, l.Unstable = append(annex.Open, l.Open...), annex.Unstable
+	before := encode(l)
+	if err := edit(&l); err != nil || encode(l) == before {
 		return err
 	}
-	ledger, annex = l.Split()
-	if encode(ledger)+encode(annex) == before {
-		return nil
-	}
-	putLedger, err := c.putKeeping(ctx, notificationsKey, ledger)
+	put, err := c.putKeeping(ctx, notificationsKey, l)
 	if err != nil {
 		return err
 	}
-	putAnnex, err := c.putKeeping(ctx, annexKey, annex)
-	if err != nil {
-		return err
-	}
-	return c.writeIf(ctx, unchanged(notificationsKey, revision), putLedger, putAnnex)
+	return c.writeIf(ctx, unchanged(notificationsKey, revision), put, clientv3.OpPut(annexKey, encode(notify.Ledger{Unstable: l.Unstable})))
 }
 
-// Ledger reads the cluster's ledger of notifications, without its annex.
+// Ledger reads the cluster's ledger of notifications.
 func (c *Client) Ledger(ctx context.Context) (notify.Ledger, error) {
 	ledger, _, err := readRecord[notify.Ledger](ctx, c, notificationsKey)
 	return ledger, err

@@ -4,10 +4,14 @@ package etcd
 
 import (
 	"encoding/json"
+	"errors"
 	"strings"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"tandem/client"
+	"tandem/internal/cluster/notify"
 )
 
 // A record keeps the fields of a later release, at any depth, and loses those that this release has cleared.
@@ -25,5 +29,24 @@ func TestKeepUnknown(t *testing.T) {
 		if strings.Contains(got, text) != want {
 			t.Errorf("%s is there: %v, in %s", text, !want, got)
 		}
+	}
+}
+
+// A ledger that release 0.10 has stored in two records is read as one, and no open trouble is lost or doubled by a write.
+func TestLedgerOfRelease10(t *testing.T) {
+	c := found(t, serveVia(t, StandIn(t)))
+	err := c.writeIf(t.Context(), unchanged(notificationsKey, 0), clientv3.OpPut(notificationsKey, `{"targets":[{"name":"ops"}],"open":[{"kind":"outage"}]}`),
+		clientv3.OpPut(annexKey, `{"open":[{"kind":"down"}],"unstable":[{}]}`))
+	for _, vm := range []string{"db", "web"} {
+		err = errors.Join(err, c.EditLedger(t.Context(), func(l *notify.Ledger) error {
+			if len(l.Targets) != 1 || len(l.Open) != 2 || len(l.Unstable) != 1 {
+				t.Errorf("before the write for %s: %+v", vm, l)
+			}
+			l.Guarded = append(l.Guarded, vm)
+			return nil
+		}))
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }

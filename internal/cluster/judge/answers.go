@@ -80,7 +80,7 @@ func (ev *vmEvidence) takeoverRules(o *observer) (list []condition.Finding) {
 	const untested = "has not finished its first rehearsal"
 	if !o.rehearses {
 		if ev.snapshot != nil { // without etcd, no other host's reports are known
-			add(condition.Unrehearsed, o.name, "reports no rehearsals", "its daemon is stopped, or the copy is of an older release")
+			add(condition.Unrehearsed, o.name, "reports no rehearsals", "its daemon is stopped")
 		}
 		return list
 	}

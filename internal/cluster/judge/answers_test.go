@@ -103,11 +103,6 @@ func TestAnswers(t *testing.T) {
 		"the guest drops pings":      {func(p pair) { p.set("a b", failed, ping) }, "protected, yes, yes, "},
 		"the guest ignores the test": {func(p pair) { p.set("a b", ignored, address, ping); clear(p.Proofs) }, "protected, unknown, unknown, "},
 		"the guest is cut off":       {func(p pair) { p.set("b", failed, ping) }, "service down, no, yes, a moves"},
-		"an older daemon misses it": {func(p pair) {
-			p.VMs[0].Spec.Service = 80
-			p.Proofs["db"] = registry.Proof{Networks: p.VMs[0].Spec.Networks(), Port: 80}
-			p.Alive["b"].Health.Evidence, p.Copies["db"]["b"] = nil, registry.Copy{Alive: true, ServiceDown: true}
-		}, "service down, no, unknown, "},
 	} {
 		p := newPair()
 		c.change(p)

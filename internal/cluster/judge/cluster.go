@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/observe"
@@ -40,7 +41,7 @@ func ComponentRule(components []client.Component) (list []condition.Finding) {
 
 // clusterConditions lists the conditions that are about no single VM.
 func (sv Survey) clusterConditions(v *View, voters []string) client.Conditions {
-	found := slices.Concat(ComponentRule(v.Components), sv.spaceRule(v), sv.lossRule(), sv.expiryRules(), sv.targetRule(), sv.pulseRule(v), sv.fenceRule(), sv.orderRules(), sv.upgradeRule(), sv.rotationRule())
+	found := slices.Concat(ComponentRule(v.Components), sv.spaceRule(v), sv.lossRule(), sv.expiryRules(), sv.targetRule(), sv.pulseRule(v), sv.fenceRule(), sv.orderRules(), sv.upgradeRule(), sv.releaseRule(), sv.rotationRule())
 	for _, h := range sv.nodes {
 		if !slices.ContainsFunc(found, func(f condition.Finding) bool { return f.Kind == condition.SplitBrain }) {
 			found = append(found, SplitRule(sv.snapshot.Alive[h.Name].Health)...)
@@ -118,6 +119,17 @@ func (sv Survey) isNeededForQuorum(h client.Node, voters []string) bool {
 		}
 	}
 	return slices.Contains(voters, h.Name) && 2*others <= len(voters)
+}
+
+// releaseRule finds the machines that are up with a release that is too old or too new.
+func (sv Survey) releaseRule() (list []condition.Finding) {
+	for _, h := range sv.nodes {
+		err := release.Check(h.Name, registry.RunningRelease(h, sv.snapshot.Alive[h.Name]))
+		if err != nil && sv.Node(h).State == client.Up {
+			list = append(list, condition.Finding{Kind: condition.WrongRelease, Subject: h.Name, Summary: h.Name + " runs an unsupported release", Evidence: err.Error()})
+		}
+	}
+	return list
 }
 
 // upgradeRule finds the machines that run an older release than another.

@@ -39,7 +39,7 @@ func (sv Survey) caRule() []condition.Finding {
 func (sv Survey) certificateRule() (list []condition.Finding) {
 	for _, h := range sv.nodes {
 		c := h.Certificate
-		if h.Release < client.Release08 || c.Renew == 0 { // an older daemon leaves the time of an earlier certificate there
+		if c.Renew == 0 {
 			continue
 		}
 		overdue := sv.now.Unix() > c.Renew+(c.Until-c.Renew)/4

@@ -41,18 +41,16 @@ func TestCertificateExpires(t *testing.T) {
 	const id = "certificate-expiring:a"
 	for name, c := range map[string]struct {
 		left      time.Duration
-		release   client.Release
 		up, noted bool
 		want      string
 	}{
-		"the renewal is just due": {29 * day, client.Release08, true, false, ""},
-		"it is overdue":           {22 * day, client.Release08, true, false, id},
-		"the machine is off":      {22 * day, client.Release08, false, false, ""},
-		"it went off after that":  {22 * day, client.Release08, false, true, id},
-		"it was rolled back":      {22 * day, client.Release07, true, false, ""},
+		"the renewal is just due": {29 * day, true, false, ""},
+		"it is overdue":           {22 * day, true, false, id},
+		"the machine is off":      {22 * day, false, false, ""},
+		"it went off after that":  {22 * day, false, true, id},
 	} {
 		until := noon.Add(c.left)
-		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Release: c.release, Certificate: client.Certificate{Until: until.Unix(), Renew: until.Add(-30 * day).Unix()}}}}
+		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Certificate: client.Certificate{Until: until.Unix(), Renew: until.Add(-30 * day).Unix()}}}}
 		if c.up {
 			s.Alive = map[string]registry.Alive{"a": {}}
 		}

@@ -223,7 +223,6 @@ func (ev *vmEvidence) missesAnswer() bool {
 // Accept mutes a VM's lasting doubts, and returns them as answers. A new address is learned instead.
 func Accept(s *registry.Snapshot, i *client.VMInfo, by string) (condition.Memory, registry.Proof, []client.Answer) {
 	noted, p := s.Noted, s.Proof(i.VM)
-	oldest, _ := s.OldestRelease()
 	var list []client.Answer
 	for _, c := range i.Conditions {
 		doubt := condition.Of(c.Kind).Doubt
@@ -233,8 +232,6 @@ func Accept(s *registry.Snapshot, i *client.VMInfo, by string) (condition.Memory
 		case doubt == client.DoubtAddress:
 			p.Addresses = nil
 		case c.Level() == client.SeverityInfo:
-		case oldest < client.Release07: // older daemons know no mutes
-			p.Accepted = append(slices.Clone(p.Accepted), doubt)
 		default:
 			noted = noted.With(condition.Mute{VM: i.Name, Mute: client.Mute{Condition: c.ID, Reason: AcceptedReason, By: by}})
 		}

@@ -35,10 +35,10 @@ func (sv Survey) WhyNoHeartbeat(targets []client.NotifyTarget) string {
 	return ""
 }
 
-// HeartbeatSenders names the machines that are up, and whose release sends heartbeats.
+// HeartbeatSenders names the machines that are up.
 func (sv Survey) HeartbeatSenders() (names []string) {
 	for _, h := range sv.nodes {
-		if h.Release >= client.Release08 && sv.Node(h).State == client.Up {
+		if sv.Node(h).State == client.Up {
 			names = append(names, h.Name)
 		}
 	}

@@ -44,16 +44,6 @@ func TestFailingTargetIsTold(t *testing.T) {
 	}
 }
 
-// A daemon of 0.7 would announce the end of a failing target at once, so no message is written while one runs.
-func TestFailingTargetWaitsForTheUpgrade(t *testing.T) {
-	s := newScene()
-	s.oldest = client.Release07
-	s.failTargets("ops")
-	if got := s.title(); got != "" || !s.Conditions.Has(condition.TargetFailing) {
-		t.Errorf("the message is %q, and the conditions are %v", got, s.Conditions)
-	}
-}
-
 // The heartbeat needs a server, and stops if nothing else can reach the operator.
 func TestWhyNoHeartbeat(t *testing.T) {
 	ops, both := []client.NotifyTarget{{Name: "ops"}}, []client.NotifyTarget{{Name: "ops"}, {Name: "chat"}}

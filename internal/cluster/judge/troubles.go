@@ -35,10 +35,10 @@ func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (l
 			}
 			list = append(list, p.vmItems(&i, l, isGuarded)...)
 		}
-		list = append(list, v.otherItems(i.Conditions, p.now)...)
+		list = append(list, otherItems(i.Conditions, p.now)...)
 	}
-	l.Guarded, l.Older = guarded, v.oldest < client.Release07
-	list = append(list, v.otherItems(v.Conditions, p.now)...)
+	l.Guarded = guarded
+	list = append(list, otherItems(v.Conditions, p.now)...)
 	for _, item := range l.Open {
 		item.Withdrawn = v.whyUnwatched(l, item)
 		if item.Withdrawn != "" {
@@ -148,10 +148,10 @@ func (p Plans) vmItems(i *client.VMInfo, l *notify.Ledger, guarded bool) (list [
 }
 
 // otherItems reports the conditions that cost no VM its protection, and have no event of their own.
-func (v *View) otherItems(list client.Conditions, now time.Time) (items []notify.Item) {
+func otherItems(list client.Conditions, now time.Time) (items []notify.Item) {
 	for _, c := range list.Unmuted() {
 		item := otherItem(c, now)
-		if item.Kind.IsOther() && v.oldest >= item.Kind.KnownSince() {
+		if item.Kind.IsOther() {
 			items = append(items, item)
 		}
 	}

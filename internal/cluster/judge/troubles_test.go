@@ -32,7 +32,7 @@ type scene struct {
 
 func newScene() *scene {
 	yes := client.Answer{Verdict: client.Yes}
-	s := &scene{View: View{oldest: client.CurrentRelease, Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}},
+	s := &scene{View: View{Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}},
 		VMs: []client.VMInfo{{VM: client.VM{Name: "db", Power: true, FT: true}, Protected: true, GuestAnswers: yes, FailoverWorks: yes,
 			Primary: &client.CopyInfo{Node: "b", State: cluster.Running.String()}}}}}
 	s.db, s.now = &s.VMs[0], noon

@@ -20,7 +20,6 @@ type View struct {
 	VMs        []client.VMInfo
 	Conditions client.Conditions // of the cluster
 	Noted      condition.Memory
-	oldest     client.Release
 	Facts      map[string]Facts            // by VM
 	Components []client.Component          // nodes, stores and switches
 	subjects   map[string]client.Component // see outageSubjects
@@ -29,7 +28,7 @@ type View struct {
 	Space      map[string]registry.Space   // by live host
 	StoreSpace map[string]registry.Space   // by address
 	Targets    map[string]Target
-	reports    map[string]*registry.Report // by live host; nil for a daemon of an older version
+	reports    map[string]*registry.Report // by live host
 }
 
 // View makes a view of the survey's records and the VMs that it has described. The view shares no map with the
@@ -40,7 +39,6 @@ func (sv Survey) View(vms []client.VMInfo, voters []string) *View {
 		Components: sv.Components(vms), Targets: TargetsOf(s.VMs), reports: map[string]*registry.Report{}}
 	v.Space, v.StoreSpace = spaceOf(s)
 	v.Conditions, v.Noted = sv.clusterConditions(v, voters), s.Noted
-	v.oldest, _ = s.OldestRelease()
 	v.links, _ = sv.links()
 	for _, i := range vms {
 		v.Facts[i.Name] = FactsOf(s, i.VM, voters)

@@ -69,11 +69,8 @@ func (sv Survey) observerOf(vm, host string) *observer {
 	case e.Former:
 		o.former = e
 	}
-	switch {
-	case reported && e.Owner == sv.snapshot.Claims[vm].Owner:
+	if reported && e.Owner == sv.snapshot.Claims[vm].Owner {
 		o.asked = e
-	case !reported && c.Alive && c.ServiceDown: // an older daemon reports only this flag
-		o.asked.Add(registry.Finding{Test: client.TestPort, Result: client.Failed, Refused: true})
 	}
 	return o
 }

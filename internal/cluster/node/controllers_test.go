@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
@@ -46,7 +47,7 @@ func simulate(t *testing.T, lease time.Duration, adjust func(*controller.Control
 		server := etcdtest.New(t)
 		server.LeaseTime = lease
 		d, c := simulated{t, n, server, server.Client(t, "b", "")}, server.Client(t, "a", "")
-		d.must(c.SaveNode(t.Context(), d.load(), client.Node{Name: "a", Release: client.CurrentRelease}))
+		d.must(c.SaveNode(t.Context(), d.load(), client.Node{Name: "a", Release: client.Release(release.Current)}))
 		n.records.SetSettings(&local.Settings{Name: "a", Address: "127.0.0.1"})
 		vms := filepath.Join(n.local.Run, "vms")
 		d.must(errors.Join(os.Remove(vms), os.WriteFile(vms, nil, 0o600))) // each start of a copy fails, because no process runs on a fake clock

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"tandem/client"
@@ -66,7 +65,7 @@ func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (cl
 func (n *Node) viaServer(do api.Handler) api.Handler {
 	return func(r *http.Request) (any, error) {
 		s := n.records.Newest()
-		servers := slices.DeleteFunc(n.records.PeersUp(s), func(h client.Node) bool { return h.Release < client.Release10 })
+		servers := n.records.PeersUp(s)
 		if !n.local.Witness || !s.Trust.SealsSecrets() || len(servers) == 0 {
 			return do(r)
 		}

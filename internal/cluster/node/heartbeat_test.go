@@ -69,15 +69,3 @@ func TestHeartbeats(t *testing.T) {
 		}
 	})
 }
-
-// Heartbeats and reminders are refused while a machine would ignore them.
-func TestHeartbeatsNeedTheUpgrade(t *testing.T) {
-	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
-		d.must(d.other.SaveNode(d.Context(), d.load(), client.Node{Name: "w", Witness: true, Release: client.Release07}))
-		for _, target := range []client.NotifyTarget{{Heartbeat: "http://127.0.0.1/ping"}, {Webhook: "http://127.0.0.1/hook", RemindSeconds: 60}} {
-			if _, err := d.notifier.PutNotification(d.Context(), "outside", target); err == nil {
-				d.Errorf("%#v is accepted", target)
-			}
-		}
-	})
-}

@@ -16,6 +16,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/recordstest"
@@ -151,7 +152,11 @@ func TestRemoveDead(t *testing.T) {
 
 // askToJoin takes only the first step of a join: it has a host admitted.
 func askToJoin(tok client.JoinToken, h *local.Settings, request []byte) error {
-	body, _ := json.Marshal(map[string]any{"secret": tok.Secret, "name": h.Name, "address": h.Address, "peer": h.PeerURL(), "request": request, "release": client.CurrentRelease})
+	return askToJoinWith(release.Current, tok, h, request)
+}
+
+func askToJoinWith(n release.Number, tok client.JoinToken, h *local.Settings, request []byte) error {
+	body, _ := json.Marshal(map[string]any{"secret": tok.Secret, "name": h.Name, "address": h.Address, "peer": h.PeerURL(), "request": request, "release": n})
 	caller := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	resp, err := caller.Post("https://"+tok.Join[0]+"/v1/join", "application/json", bytes.NewReader(body))
 	if err != nil {

@@ -23,7 +23,6 @@
 //   - AddBackup: the same, beside the orders that stand (package processes).
 //   - StopBackup: the order is withdrawn and the primary told to detach; the node that
 //     obeyed ends what is left.
-//   - MigrateBackup: the backup is stopped; the next plan clones a new one elsewhere.
 //   - SwapRoles, and the second step of MigratePrimary: the primary is told to hand over.
 //
 // Which copy goes on after a failure is never decided here: the copies do, by the
@@ -215,6 +214,10 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	defer release()
+	storedRelease, err := n.checkOwnReleases()
+	if err != nil {
+		return err
+	}
 	if err := n.local.FinishLeaving(); err != nil {
 		return err
 	}
@@ -224,6 +227,9 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	n.records.SetSettings(set)
 	if err := n.member.Load(); err != nil {
+		return err
+	}
+	if err := n.checkPeerReleases(ctx, storedRelease); err != nil {
 		return err
 	}
 	if err := n.forks.Load(ctx); err != nil {

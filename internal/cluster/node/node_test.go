@@ -56,7 +56,7 @@ func TestLonely(t *testing.T) {
 	if err := c.Join(ctx, client.JoinRequest{Token: "x", Name: "a", Address: "10.0.0.1"}); err == nil || !strings.Contains(err.Error(), "token") {
 		t.Error(err)
 	}
-	if left, _ := os.ReadDir(filepath.Join(dir, "s")); len(slices.DeleteFunc(left, func(e os.DirEntry) bool { return e.Name() == "audit" })) != 7 { // folders of replicas, the lock
+	if left, _ := os.ReadDir(filepath.Join(dir, "s")); len(slices.DeleteFunc(left, func(e os.DirEntry) bool { return e.Name() == "audit" })) != 8 { // folders of replicas, the lock, the release
 		t.Errorf("refused requests left %v", left)
 	}
 	stop()

@@ -45,7 +45,7 @@ func (cs *controllers) report(ctx context.Context, c *etcd.Client) error {
 		return nil
 	}
 	alive := cs.executor.Alive()
-	alive.CanArchive, alive.Archived, alive.Fence = true, cs.shipper.Reports(), cs.fences.Found()
+	alive.Archived, alive.Fence = cs.shipper.Reports(), cs.fences.Found()
 	alive.Addresses, alive.SandboxGap = cs.addresses.Reports(), cs.local.SandboxGap()
 	alive.MissesPulses = cs.health.MissesPulses.Load()
 	tried, before := cs.announcer.State(c)

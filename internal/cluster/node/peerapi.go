@@ -38,7 +38,6 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"GET vms/{name}/screen":                      joining(n.table.ScreenHere),
 		"GET vms/{name}/recording":                   joining(n.table.RecordingHere),
 		"GET vms/{name}/pipe":                        joining(n.table.PipeHere),
-		"POST vms/{name}/fill":                       api.Answer(api.NamedWithBody(n.filler.FillForPeer)),
 		"POST vms/{name}/fill-plan":                  api.Answer(api.NamedWithBody(n.filler.Plan)),
 		"POST tasks/{id}/room":                       api.Answer(api.NamedWithBody(n.tasks.Room.Check)),
 		"POST vms/{name}/disk-job":                   api.Answer(api.NamedWithBody(n.filler.DiskJobForPeer)),

@@ -26,11 +26,8 @@ const (
 	ArchiveKey      Kind = "archive-key"
 	ArchiveAtRisk   Kind = "archive-at-risk"
 
-	// A daemon of release 0.6 would announce the end of these.
-	PoweredOff Kind = "powered-off"
-	Attention  Kind = "attention" // a condition that none of the other kinds reports
-
-	// A daemon of release 0.7 would announce the end of these.
+	PoweredOff       Kind = "powered-off"
+	Attention        Kind = "attention" // a condition that none of the other kinds reports
 	TargetFailing    Kind = "target-failing"
 	ClusterAttention Kind = "cluster-attention" // like Attention, but about no single VM
 )
@@ -38,18 +35,6 @@ const (
 // IsOther reports whether a kind lasts, and is about neither an outage nor a VM's protection.
 func (k Kind) IsOther() bool {
 	return slices.Contains([]Kind{LowSpace, ArchiveBehind, ArchiveUnproven, ArchiveKey, ArchiveAtRisk, PoweredOff, Attention, TargetFailing, ClusterAttention}, k)
-}
-
-// KnownSince returns the release that all daemons must run before a trouble of this kind is reported.
-func (k Kind) KnownSince() client.Release {
-	switch k {
-	case PoweredOff, Attention:
-		return client.Release07
-	case TargetFailing, ClusterAttention:
-		return client.Release08
-	default:
-		return 0
-	}
 }
 
 // These kinds happen once.

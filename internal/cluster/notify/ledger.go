@@ -45,15 +45,12 @@ type Ledger struct {
 	Unstable []Instability      `json:"unstable,omitempty"`
 	Failures map[string]Failure `json:"failures,omitempty"` // by target
 
-	// Heartbeats are not among the Targets, where a daemon of release 0.7 would take them for mail servers.
+	// Heartbeats are not among the Targets.
 	Heartbeats []client.NotifyTarget `json:"heartbeats,omitempty"`
 	// Posted says when the last message was written for each target that wants reminders.
 	Posted map[string]time.Time `json:"posted,omitempty"`
 	// Reported has the newest month whose report was written, by target.
 	Reported map[string]string `json:"reported,omitempty"`
-
-	// Older says that a daemon of release 0.6 or earlier may write the ledger too.
-	Older bool `json:"-"`
 }
 
 // Delivery is a message that some targets have not taken yet.
@@ -96,10 +93,10 @@ func (l *Ledger) Told(kind Kind, subject string) (Item, bool) {
 	return find(l.Open, Item{Kind: kind, Subject: subject})
 }
 
-// extendQuietTime reports whether an item was reported recently, and if so extends its quiet time. Older daemons drop an item's Doubt.
+// extendQuietTime reports whether an item was reported recently, and if so extends its quiet time.
 func (l *Ledger) extendQuietTime(i Item, now time.Time) bool {
 	at := slices.IndexFunc(l.Recent, func(told Item) bool {
-		return told.Kind == i.Kind && told.Subject == i.Subject && (told.Doubt == i.Doubt || told.Doubt == "")
+		return told.Kind == i.Kind && told.Subject == i.Subject && told.Doubt == i.Doubt
 	})
 	if at >= 0 && now.Sub(l.Recent[at].Told) > quietTime/2 {
 		l.Recent[at].Told = now
@@ -115,8 +112,7 @@ func (l *Ledger) isReported(i Item) bool {
 		return is
 	}
 	isNew := func(id string) bool { return !slices.Contains(told.Conditions, id) }
-	mayHaveBeenDropped := len(told.Conditions) == 0 && l.Older
-	return !told.Repeats && (mayHaveBeenDropped || !slices.ContainsFunc(i.Conditions, isNew))
+	return !told.Repeats && !slices.ContainsFunc(i.Conditions, isNew)
 }
 
 // postChanges posts a message, and records what it has reported. Doubts are never open in the ledger, but they rule an all-clear out.

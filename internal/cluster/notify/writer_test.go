@@ -3,7 +3,6 @@
 package notify
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -118,21 +117,6 @@ func TestNothingIsSaidTwice(t *testing.T) {
 	s.pass(20, troubles...)
 	s.pass(20, troubles[2])
 	s.expect(t, "titles", "db is down, tap db0 on a is down", "db cannot fail over", "the outage of db is over")
-}
-
-// A daemon of an older release finds only the kinds of trouble that it can see itself, and can't damage the rest.
-func TestAnnex(t *testing.T) {
-	s := newSite()
-	s.flap(3, 11, 5, hostDown)
-	troubles := []Item{bareDB, {Kind: Down, Subject: "db"}, {Kind: LowSpace, Subject: "host b"}}
-	s.pass(20, troubles...)
-	shared, annex := s.Split()
-	if !slices.EqualFunc(shared.Open, troubles[:1], func(a, b Item) bool { return a.key() == b.key() }) || shared.Unstable != nil {
-		t.Fatalf("older daemons see %+v", shared)
-	}
-	s.Ledger, s.titles = shared.Join(annex), nil
-	s.pass(60, troubles...)
-	s.expect(t, "after storing it")
 }
 
 // A target that reads a message and never answers gets it a few times, and then the next one.

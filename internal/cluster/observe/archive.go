@@ -36,8 +36,6 @@ func ArchiveOf(s *registry.Snapshot, v client.VM, now time.Time) *client.Archive
 				a.Trouble, a.Behind = n.Name+" has log that it has not uploaded yet", a.Behind || now.Sub(left.Waiting) > behindTime
 			}
 		}
-	case !alive.CanArchive:
-		a.Trouble, a.Behind = host+" runs an older tandem, which can't archive: upgrade it", true
 	case r.Archive == record.ID:
 		a.Saved, a.Base, a.Copied, a.Trouble = r.Saved, r.Base, r.Copied, r.Trouble
 		a.Proven, a.Traffic, a.Risks = r.Proven, r.Traffic, risksOf(s, v.Name, r, now)

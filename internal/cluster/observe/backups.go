@@ -5,37 +5,15 @@ package observe
 import (
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )
-
-// OlderServer returns a server whose daemon supports only one backup, or "". Such a daemon sees only the
-// first order, so it might restart a VM from its disks while another backup is taking over.
-func OlderServer(s *registry.Snapshot) string {
-	for _, h := range s.Nodes {
-		if a, up := s.Alive[h.Name]; up && !a.SeveralBackups {
-			return h.Name
-		}
-	}
-	return ""
-}
-
-// CheckBackups refuses more than one backup while a server does not support that.
-func CheckBackups(s *registry.Snapshot, spec client.Spec) error {
-	if host := OlderServer(s); spec.Backups > 1 && host != "" {
-		return api.Refuse("--backups %d: the daemon on %s runs a release that supports only one backup: upgrade it first", spec.Backups, host)
-	}
-	return nil
-}
 
 // observeBackups tells the planner about the backups of a VM that has been started.
 func observeBackups(s *registry.Snapshot, vm string, in *cluster.Instance) {
 	cl, st, copies := s.Claims[vm], s.States[vm], s.Copies[vm]
 	primary := copies[cl.Node]
-	in.Several = primary.Token == cl.Owner && primary.SeveralBackups && OlderServer(s) == ""
 	in.Regrouping = primary.Token == cl.Owner && primary.Regrouping
 	var live, ended []cluster.Copy
 	for _, b := range st.Orders() {
@@ -45,7 +23,6 @@ func observeBackups(s *registry.Snapshot, vm string, in *cluster.Instance) {
 			ended = append(ended, c)
 		default:
 			live = append(live, c)
-			in.Several = in.Several && (copies[b.Host].Token != b.Token || copies[b.Host].SeveralBackups)
 		}
 	}
 	if all := slices.Concat(live, ended); len(all) > 0 {
@@ -54,7 +31,7 @@ func observeBackups(s *registry.Snapshot, vm string, in *cluster.Instance) {
 	for _, h := range s.Nodes {
 		c := copies[h.Name]
 		isBackup := c.Alive && c.Token != cl.Owner && c.Role == RoleBackup
-		if isBackup && c.SeveralBackups && mayClaim(c.State) {
+		if isBackup && mayClaim(c.State) {
 			in.Claimants = append(in.Claimants, h.Name)
 		}
 	}

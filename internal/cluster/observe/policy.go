@@ -7,18 +7,6 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// PolicyOf returns the planner's policy. Each server plans by itself and carries out only its own actions, so all must come to the
-// same plan. So while an older server ignores the growth of copies' memory, all servers ignore it.
-func PolicyOf(s *registry.Snapshot) cluster.Policy {
-	p := cluster.DefaultPolicy()
-	for _, h := range s.Nodes {
-		if a, up := s.Alive[h.Name]; up && !h.Witness && !a.Reserves {
-			p.Growth = 0
-		}
-	}
-	return p
-}
-
 // RestoreEpochs is how many epochs a restore from a cluster's backup skips, for the failovers since that backup.
 const RestoreEpochs = 1000
 
@@ -30,7 +18,7 @@ func IsNew(s *registry.Snapshot, vm string) bool {
 
 // RoomOn returns the bytes that a server has for a VM's first start. Its report of free memory does not include the room that its copies need to grow.
 func RoomOn(s *registry.Snapshot, host string) int64 {
-	p, room := PolicyOf(s), s.Alive[host].Free
+	p, room := cluster.DefaultPolicy(), s.Alive[host].Free
 	for _, v := range s.VMs {
 		if size := s.States[v.Name].Memory; s.Copies[v.Name][host].Alive {
 			room -= p.Reserve(size) - size - p.Overhead

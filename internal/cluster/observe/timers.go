@@ -26,17 +26,3 @@ func TimersOf(s client.Spec, a registry.Alarms) vmspec.Timers {
 	t.MaxLag, t.Failover = max(t.MaxLag, defaults.MaxLag), max(t.Failover, t.Timeout/3*5)
 	return t
 }
-
-// WhyFixedTimers says what keeps a VM's copies from changing their timers. It is empty if nothing does.
-func WhyFixedTimers(s *registry.Snapshot, vm string) string {
-	for _, h := range s.Nodes {
-		switch c := s.Copies[vm][h.Name]; {
-		case h.Witness:
-		case h.Release < client.Release09:
-			return h.Name + " runs an older release: upgrade it"
-		case c.Alive && c.Timeout == 0:
-			return "its copy on " + h.Name + " is of an older release: replace that with tandem migrate"
-		}
-	}
-	return ""
-}

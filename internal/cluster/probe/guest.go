@@ -128,9 +128,6 @@ func addressesOf(p Copy) (list []registry.GuestAddress) {
 	for _, a := range p.Status.Addresses[:min(len(p.Status.Addresses), maxAddresses)] {
 		list = append(list, registry.GuestAddress{Card: a.Card, VLAN: a.VLAN, IP: a.IP.WithZone("")})
 	}
-	if ip, err := netip.ParseAddr(p.Status.GuestAddress); len(list) == 0 && err == nil && ip.Is4() { // an older copy reports only this address
-		list = append(list, registry.GuestAddress{IP: ip})
-	}
 	if agent := p.Status.Agent; agent != nil && !slices.ContainsFunc(list, func(a registry.GuestAddress) bool { return a.IP.Is4() }) {
 		for _, text := range agent.Addresses {
 			if a, err := netip.ParsePrefix(text); err == nil && a.Addr().Is4() {

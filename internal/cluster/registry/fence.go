@@ -96,7 +96,7 @@ func (s *Snapshot) FenceTrouble(host string) (trouble string, pending bool) {
 	case s.Alive[partner.Name].MissesPulses:
 		return partner.Name + " could not tell whether " + host + " is only cut off, because no pulses arrive from it", false
 	case found.TooSlow:
-		return "an order would come too late for " + host + ": finish the upgrade of that server, or else shorten the VMs' failover times", false
+		return "an order would come too late for " + host + ": shorten the VMs' failover times", false
 	}
 	return "", false
 }

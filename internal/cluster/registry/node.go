@@ -5,7 +5,7 @@ package registry
 import (
 	"time"
 
-	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/base/seal"
 )
 
@@ -26,10 +26,9 @@ type Trust struct {
 // SealsSecrets reports whether the cluster encrypts its secrets, or has begun to.
 func (t Trust) SealsSecrets() bool { return t.SealKey != "" || t.NextSealKey != "" }
 
-// IsRotationDue reports whether all machines are upgraded to release 0.9 or later, and the first rotation since is still to come.
+// IsRotationDue reports whether all machines are upgraded, and the rotation that a cluster of release 0.8 or earlier needs is still to come.
 func (s *Snapshot) IsRotationDue() bool {
-	oldest, _ := s.OldestRelease()
-	return len(s.Trust.CA) > 0 && !s.Trust.SealsSecrets() && oldest >= client.Release09
+	return len(s.Trust.CA) > 0 && !s.Trust.SealsSecrets() && len(s.AwaitingUpgrade()) == 0
 }
 
 // Alive is a node's report of itself. The record exists while the node renews its lease in etcd.
@@ -41,27 +40,36 @@ type Alive struct {
 	Versions []uint32 `json:"versions"`         // the machine versions that it can run
 	Guests   []string `json:"guests,omitempty"` // architectures whose code it translates
 
+	Release release.Number `json:"release,omitempty"` // of its daemon; 0.10 and earlier name theirs only in client.Node
+
 	HostBoot string `json:"host_boot,omitempty"` // changes when the host boots, but not when only its daemon restarts
 
 	CPUModel  string `json:"cpu_model,omitempty"` // the model that its KVM provides; empty without KVM
 	ScalesTSC bool   `json:"scales_tsc,omitempty"`
 
-	SeveralBackups bool `json:"several_backups,omitempty"` // its daemon supports VMs with more than one backup
-	Tasks          bool `json:"tasks,omitempty"`           // its daemon runs tasks, and honours deletion protection
-	Reserves       bool `json:"reserves,omitempty"`        // its planner counts the memory by which copies grow
+	// Only release 0.10 reads these, and needs them to be true.
+	SeveralBackups bool `json:"several_backups,omitempty"`
+	Tasks          bool `json:"tasks,omitempty"`
+	Reserves       bool `json:"reserves,omitempty"`
+	CanArchive     bool `json:"can_archive,omitempty"`
 
 	SandboxGap string `json:"sandbox_gap,omitempty"` // why its replicas are not fully sandboxed
 
-	CanArchive bool                `json:"can_archive,omitempty"`
-	Archived   map[string]Archived `json:"archived,omitempty"` // by VM, of its primaries
+	Archived map[string]Archived `json:"archived,omitempty"` // by VM, of its primaries
 
 	Addresses []AddressReport `json:"addresses,omitempty"` // of its copies' routed cards
 
 	MissesPulses bool `json:"misses_pulses,omitempty"` // those of the other of two servers do not arrive
 
 	Fence  FenceRehearsal    `json:"fence,omitzero"`
-	Health *Report           `json:"health,omitempty"` // older daemons report none
-	Lacks  map[string]string `json:"lacks,omitempty"`  // by VM: why it can't run a copy, such as a missing boot file or bridge
+	Health *Report           `json:"health,omitempty"`
+	Lacks  map[string]string `json:"lacks,omitempty"` // by VM: why it can't run a copy, such as a missing boot file or bridge
+}
+
+// IsAlive reports whether a server has a heartbeat. A witness never has one.
+func (s *Snapshot) IsAlive(host string) bool {
+	_, up := s.Alive[host]
+	return up
 }
 
 // ArbiterVoters is how many voters etcd needs to survive the loss of any one host. With fewer,

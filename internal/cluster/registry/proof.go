@@ -41,7 +41,7 @@ type Proof struct {
 
 	Secrets map[string]CheckSecret `json:"-"` // from their own record; a secret's ID is appended to its check's digest
 
-	// Accepted is how daemons of release 0.6 store tandem ft accept. It mutes all conditions that have these doubts.
+	// Accepted is how release 0.6 stored tandem ft accept. It mutes these doubts until they end, and nothing adds to it.
 	Accepted []client.Doubt `json:"accepted,omitempty"`
 }
 

@@ -94,9 +94,3 @@ func (s *Snapshot) RunningTasks() (list []client.Task) {
 	}
 	return list
 }
-
-// LacksTasks reports whether a host is up, and runs a release without tasks and deletion protection.
-func (s *Snapshot) LacksTasks(host string) bool {
-	a, up := s.Alive[host]
-	return up && !a.Tasks
-}

@@ -10,8 +10,7 @@ import (
 
 // BreaksTies reports whether primaries may reserve their next epoch (Claim.Reserved).
 func (s *Snapshot) BreaksTies() bool {
-	oldest, _ := s.OldestRelease()
-	return s.Options.TieBreaker && oldest >= client.Release09 && s.Shape().Servers() == 2
+	return s.Options.TieBreaker && len(s.AwaitingUpgrade()) == 0 && s.Shape().Servers() == 2
 }
 
 // IsPair reports whether the cluster is two servers with a tie-breaker, and no witness.

@@ -3,8 +3,6 @@
 package registry
 
 import (
-	"fmt"
-	"strings"
 	"time"
 
 	"tandem/client"
@@ -98,7 +96,6 @@ type Copy struct {
 	Unasked     bool   `json:"unasked,omitempty"`         // its guest has powered off, and nobody had asked the cluster for that
 	Crash       string `json:"crash,omitempty"`           // why its guest is down
 	PowerOns    uint64 `json:"power_ons,omitempty"`       // it changes with every reset of its guest
-	ServiceDown bool   `json:"service_down,omitempty"`    // the guest's service has answered before, and does not now
 	Rehearses   bool   `json:"rehearses,omitempty"`       // its host reports Evidence of it
 	LinkLimits  bool   `json:"link_limits,omitempty"`     // its guest writes faster than the link carries checkpoints
 	CPU         string `json:"cpu,omitempty"`             // short or starved, if it lacks CPU time
@@ -106,8 +103,8 @@ type Copy struct {
 	Agent       *client.GuestInfo `json:"agent,omitempty"`        // never changed in place, so that copies can be compared
 	GuestFrozen bool              `json:"guest_frozen,omitempty"` // its agent has not confirmed a thaw in time
 
-	SeveralBackups bool `json:"several_backups,omitempty"` // its release supports more than one backup
-	Ties           bool `json:"ties,omitempty"`            // its release knows Claim.Reserved
+	SeveralBackups bool `json:"several_backups,omitempty"` // only release 0.10 reads it, and needs it to be true
+	Ties           bool `json:"ties,omitempty"`            // only release 0.10 reads it, and needs it to be true
 	Regrouping     bool `json:"regrouping,omitempty"`      // as a primary, it is dropping a backup or waits for one to reconnect
 
 	// Bytes of the disks that a primary has resynchronized for a new backup, and that are left.
@@ -117,12 +114,5 @@ type Copy struct {
 
 // TroubledSlot returns the slot of the disk that Trouble is about, or -1.
 func (c Copy) TroubledSlot() int {
-	if c.TroubleSlot > 0 {
-		return c.TroubleSlot - 1
-	}
-	slot := -1
-	if _, rest, found := strings.Cut(c.Trouble, "disk in slot "); found { // release 0.6 and earlier send only this text
-		_, _ = fmt.Sscanf(rest, "%d", &slot)
-	}
-	return slot
+	return c.TroubleSlot - 1
 }

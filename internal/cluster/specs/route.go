@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
@@ -16,15 +15,9 @@ import (
 	"tandem/internal/host/nic"
 )
 
-// routeRelease is the first release with routed cards.
-const routeRelease = client.Release10
-
-// CheckRoute refuses a routed card whose address is taken, or that some machine of the cluster would not understand.
+// CheckRoute refuses a routed card whose address is taken.
 func CheckRoute(s *registry.Snapshot, v client.VM) error {
-	card, routed := vmspec.Route(v.Spec)
-	if oldest, machines := s.OldestRelease(); routed && len(machines) > 0 && oldest < routeRelease {
-		return api.Refuse("a routed card needs release %v on all machines: upgrade %s first", routeRelease, strings.Join(machines, " and "))
-	}
+	card, _ := vmspec.Route(v.Spec)
 	for _, address := range card.Addresses {
 		if at := slices.IndexFunc(s.Nodes, func(h client.Node) bool { return hasAddress(h, address) }); at >= 0 {
 			return api.Failf(http.StatusConflict, "%v is the address of the machine %s: give the VM an address of its own", address, s.Nodes[at].Name)
@@ -45,16 +38,6 @@ func CheckRoute(s *registry.Snapshot, v client.VM) error {
 func hasAddress(h client.Node, address netip.Addr) bool {
 	own, _ := netip.ParseAddr(h.Address)
 	return own.Unmap() == address || slices.ContainsFunc(h.Links, func(link netip.AddrPort) bool { return link.Addr().Unmap() == address })
-}
-
-// Lacks returns the reason why a server can't run a copy of a VM, or "" if it can.
-func Lacks(s *registry.Snapshot, host string, v client.VM) string {
-	if h, _ := s.Node(host); h.Release < routeRelease {
-		if _, routed := vmspec.Route(v.Spec); routed {
-			return "its release of tandem has no routed cards"
-		}
-	}
-	return s.Alive[host].Lacks[v.Name]
 }
 
 // UnplugRoute connects a VM's routed card to nothing. The card keeps its place and its MAC address, which the guest may know.

@@ -23,7 +23,7 @@ func withCards(name string, cards ...string) client.VM {
 func TestCheckRoute(t *testing.T) {
 	db := withCards("db", "route:10.0.0.50,2001:db8::50")
 	s := &registry.Snapshot{VMs: []client.VM{db},
-		Nodes: []client.Node{{Name: "a", Address: "10.0.0.1", Links: []netip.AddrPort{netip.MustParseAddrPort("10.1.0.1:7")}, Release: routeRelease}}}
+		Nodes: []client.Node{{Name: "a", Address: "10.0.0.1", Links: []netip.AddrPort{netip.MustParseAddrPort("10.1.0.1:7")}}}}
 	for card, want := range map[string]string{
 		"route:10.0.0.51":                "<nil>",
 		"route:10.0.0.50":                "the VM db has",
@@ -35,12 +35,8 @@ func TestCheckRoute(t *testing.T) {
 			t.Errorf("%s: %s, want %s", card, got, want)
 		}
 	}
-	if err := CheckRoute(s, db); err != nil || Lacks(s, "a", db) != "" {
+	if err := CheckRoute(s, db); err != nil {
 		t.Errorf("a VM can't keep its own address: %v", err)
-	}
-	s.Nodes[0].Release = client.Release09
-	if plain := withCards("web"); CheckRoute(s, db) == nil || Lacks(s, "a", db) == "" || CheckRoute(s, plain) != nil || Lacks(s, "a", plain) != "" {
-		t.Error("an older release must be refused for routed VMs, and only for those")
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"tandem/internal/base/release"
 )
 
 // History identifies one line of development of a cluster's records. Each fork begins a new history.
@@ -44,6 +46,8 @@ type Standing struct {
 	Name    string  `json:"name"`
 	Witness bool    `json:"witness,omitempty"`
 	History History `json:"history"`
+
+	Release release.Number `json:"release,omitempty"` // of its daemon
 
 	Revision         int64  `json:"revision"`          // of its records, within that history
 	Member           uint64 `json:"member,omitempty"`  // the ID of its member of etcd; 0 if it has no log

@@ -39,11 +39,10 @@ type promises struct {
 	yieldsUntil Time // the end of the last turn that this server has granted; it matters only if the other server is the first
 	otherTurn   Time // the length of the turn that the other server asks for
 
-	got      Got
-	lastTerm Term // the last term that the other server has granted
-	asking   bool // a request for a promise is under way
-	nextAsk  Time
-	waived   Time // when this server has last waived a promise
+	got     Got
+	asking  bool // a request for a promise is under way
+	nextAsk Time
+	waived  Time // when this server has last waived a promise
 
 	heard  Time // the other server's last sign of life
 	missed Time // when the last request was sent that got no answer at all
@@ -133,8 +132,7 @@ func (s *Server) promiseAnswered(now Time, a Action, o Outcome) {
 	if o.Failed || a.At <= s.waived { // an answer that a waiver has overtaken may cover what was waived
 		return
 	}
-	s.lastTerm = o.Promise.Term
-	s.got.TurnEnds, s.got.Until = a.At+s.lastTerm.Turn, a.At+s.lastTerm.Promise-drift
+	s.got.TurnEnds, s.got.Until = a.At+o.Promise.Term.Turn, a.At+o.Promise.Term.Promise-drift
 	earlier := s.got.Covers
 	s.got.Covers = map[string]Promised{}
 	for _, vm := range sortedKeys(earlier) {

@@ -29,7 +29,7 @@ type Term struct {
 	Promise Time `json:"promise_ns"` // how long the reservations are neither used nor released
 }
 
-// OldTerm is the term that a daemon of release 0.9 always asks for and grants.
+// OldTerm is the fixed term of release 0.9. It applies to what that release has stored: devices without times, and promises without a term.
 var OldTerm = Term{Turn: 16 * Second, Promise: 25 * Second}
 
 // IsValid reports whether a Term may be granted.
@@ -91,13 +91,9 @@ func (s *Server) term() Term {
 }
 
 // Outlook returns the longest time that clients may have to wait: for this server's order, or else for the end of the promise
-// that it has received. timely is false if the other server grants too short a term for an order, as a server of release 0.9 does
-// for a slow device.
+// that it has received. timely is false if even the longest term is too short for an order.
 func (s *Server) Outlook() (pause Time, timely bool) {
 	t := s.term()
-	if s.lastTerm == OldTerm {
-		t = OldTerm
-	}
 	return t.Promise, s.firstChance()+askEvery+s.sight.Device.Cuts <= s.lastMoment(t.Turn, t.Promise-drift)
 }
 

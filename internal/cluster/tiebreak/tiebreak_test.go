@@ -23,7 +23,6 @@ type bench struct {
 	records Records
 	cut     bool // b answers nothing
 	offLAN  bool
-	old     bool // b is of release 0.9
 	off     bool // says b's device
 	failing []Kind
 	done    []Action
@@ -62,8 +61,6 @@ func (b *bench) outcome(a Action) Outcome {
 		return Outcome{Failed: true, Silent: true}
 	case a.Kind == Reserve, a.Kind == Release:
 		b.records.vm(a.VM).Claim = a.Claim
-	case b.old:
-		a.Term = OldTerm
 	}
 	return Outcome{Records: Records{b.records.Witness, slices.Clone(b.records.VMs)}, Promise: Promise{a.Term, map[string]registry.Claim{"y": theirs}}}
 }
@@ -120,8 +117,6 @@ func TestWhenToOrder(t *testing.T) {
 			after: func(b *bench) { b.sight.Copies = []Copy{{VM: "x", State: Alone}} }},
 		"the copies are slow to give up": {before: func(b *bench) { b.sight.Copies[1].PeerTimeout = 12 * Second }, want: 12 * Second,
 			after: func(b *bench) { b.sight.Copies[1].State = Busy; b.run(12 * Second); b.sight.Copies[1].State = Waiting }},
-		"b is of release 0.9":      {before: func(b *bench) { b.old = true }, want: silence},
-		"and its device is slow":   {before: func(b *bench) { b.old, b.sight.Device = true, Device{true, 12 * Second, 13 * Second} }},
 		"the device is not ready":  {after: func(b *bench) { b.sight.Device.Ready = false }},
 		"the daemon has restarted": {after: func(b *bench) { b.run(2 * Second); b.restart() }},
 	} {

@@ -64,17 +64,3 @@ func TestWrongChecks(t *testing.T) {
 		}
 	}
 }
-
-// A setting of a newer release is noticed when it is set, but not when it stays or goes.
-func TestNewer(t *testing.T) {
-	with := client.Spec{Checks: []string{"http"}}
-	for _, c := range []struct {
-		now, was client.Spec
-		oldest   client.Release
-		want     bool
-	}{{with, client.Spec{}, 0, true}, {with, client.Spec{}, client.Release07, false}, {with, with, 0, false}, {client.Spec{OnPowerOff: Report}, with, 0, false}} {
-		if _, newer := Newer(c.now, c.was, c.oldest); newer != c.want {
-			t.Errorf("%+v", c)
-		}
-	}
-}

@@ -80,22 +80,3 @@ func (t Setting) field(s *client.Spec) (f reflect.Value, optional bool) {
 	}
 	panic("client.Spec has no JSON field " + t.JSON)
 }
-
-// Newer returns a setting that is used in s, has changed since was, and needs a newer release than oldest.
-func Newer(s, was client.Spec, oldest client.Release) (Setting, bool) {
-	for _, c := range ServiceChecks(s) {
-		if oldest < client.Release08 && (c.Warns || c.Secret != "") && !slices.Contains(ServiceChecks(was), c) {
-			return Setting{Flag: "check with severity or secret", Release: client.Release08}, true
-		}
-	}
-	for _, t := range Settings {
-		if t.Release <= oldest {
-			continue
-		}
-		now, before := (value{t, &s}).String(), (value{t, &was}).String()
-		if now != before && now != "" && now != t.Default {
-			return t, true
-		}
-	}
-	return Setting{}, false
-}

@@ -108,8 +108,6 @@ type Setting struct {
 	// OnlyOffFor says the same of a change from or to this value.
 	OnlyOffFor string
 
-	// Release is the first release whose daemons honour the setting. It is zero for settings from before 0.7.
-	Release client.Release
 	// NamesValue is for a setting with several values. It says that the errors of Check begin with the value that is wrong.
 	NamesValue bool
 
@@ -190,10 +188,10 @@ var Settings = []Setting{
 		Help: "what to do if the guest's kernel panics or its watchdog expires: report (and leave the guest as it is) or reset"},
 
 	// Fault tolerance.
-	{Flag: "failover-time", JSON: "failover_time", In: pair, Topic: Protection, Reach: IntoHost, Release: client.Release08, Unit: Duration, Default: "0s",
+	{Flag: "failover-time", JSON: "failover_time", In: pair, Topic: Protection, Reach: IntoHost, Unit: Duration, Default: "0s",
 		Check: checkFailoverTime,
 		Help:  "how long a failover may take, from 40ms to 500ms; it chooses --timeout and --max-lag, and gives the copies the highest priority; 0 leaves those as they are"},
-	{Flag: "host-cpus", JSON: "host_cpus", In: pair, Topic: Protection, Reach: IntoHost, Release: client.Release08, Check: checkHostCPUs,
+	{Flag: "host-cpus", JSON: "host_cpus", In: pair, Topic: Protection, Reach: IntoHost, Check: checkHostCPUs,
 		Help: "CPUs of each host on which the VM's copies run, such as 2-3 or 2,6; default: any"},
 	{Flag: "timeout", JSON: "timeout", In: pair, Topic: Protection, Reach: Harmless, Unit: Duration, Default: "300ms", OnlyOff: true, Check: checkTimeout,
 		Help: "how long the other copy may be silent before it is considered failed"},
@@ -224,20 +222,20 @@ var Settings = []Setting{
 		Help: "refuse to delete the VM or its detached disks, and to rewind it or restore a snapshot in place"},
 	{Flag: "service-port", JSON: "service_port", In: Create | Set, Topic: Placement, Reach: Harmless,
 		Help: "TCP port of the guest's service, which the hosts check; the VM moves if it answers only on its own host; 0 for none"},
-	{Flag: "service-address", JSON: "service_address", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07, Check: checkServiceAddress,
+	{Flag: "service-address", JSON: "service_address", In: Create | Set, Topic: Placement, Reach: Harmless, Check: checkServiceAddress,
 		Help: "IP address at which clients reach the guest; its other addresses are then ignored; default: the hosts find it"},
-	{Flag: "check", JSON: "checks", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07, Check: checkChecks, NamesValue: true,
+	{Flag: "check", JSON: "checks", In: Create | Set, Topic: Placement, Reach: Harmless, Check: checkChecks, NamesValue: true,
 		Help: "what a working service answers: tcp:PORT[,send=TEXT][,expect=TEXT], http[s][:PORT][/PATH][,status=CODE][,expect=TEXT][,host=NAME] " +
 			"or dns[:PORT],query=NAME[,expect=ADDRESS]; each also takes name=NAME, period=5s, timeout=2s, failures=3, severity=warning and secret=NAME; may be repeated"},
-	{Flag: "check-command", JSON: "check_commands", In: Create | Set, Topic: Placement, Reach: IntoGuest, Release: client.Release07, Check: checkCheckCommands, NamesValue: true,
+	{Flag: "check-command", JSON: "check_commands", In: Create | Set, Topic: Placement, Reach: IntoGuest, Check: checkCheckCommands, NamesValue: true,
 		Help: "command that the guest agent runs as a check, and that must exit with 0; it takes name, period, timeout, failures, severity and secret as --check does; may be repeated"},
-	{Flag: "on-check-failure", JSON: "on_check_failure", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07,
+	{Flag: "on-check-failure", JSON: "on_check_failure", In: Create | Set, Topic: Placement, Reach: Harmless,
 		Default: Report, Choices: []string{Report, Reboot}, Check: checkOnCheckFailure,
 		Help: "what to do if a check that has passed before keeps failing: report, or reboot (reset the guest, with growing pauses)"},
-	{Flag: "start-timeout", JSON: "start_timeout", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release08,
+	{Flag: "start-timeout", JSON: "start_timeout", In: Create | Set, Topic: Placement, Reach: Harmless,
 		Unit: Duration, Default: defaultStartTimeout.String(), Check: checkStartTimeout,
 		Help: "how long the guest's services may take to start or recover, after each boot or outage, before a failing check resets the guest"},
-	{Flag: "on-poweroff", JSON: "on_poweroff", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07, Default: Report, Choices: []string{Report, Start},
+	{Flag: "on-poweroff", JSON: "on_poweroff", In: Create | Set, Topic: Placement, Reach: Harmless, Default: Report, Choices: []string{Report, Start},
 		Help: "what to do if the guest powers off and nobody has asked the cluster for that: report, or start (the VM again, with growing pauses)"},
 
 	// Its archive.

@@ -147,7 +147,7 @@ func TestReplicatedCopies(t *testing.T) {
 	c.Until("both servers have reported", time.Minute, func() bool {
 		return len(slices.DeleteFunc(c.Disks("a"), func(f client.ReplicatedFile) bool { return f.VM != "db" })) == 4
 	})
-	c.Ask("a", "cluster", "restore", "--from", c.Path("cluster.json"), "--start")
+	c.Ask("a", "cluster", "recover", "--from", c.Path("cluster.json"), "--start")
 	says("db", "fourth", "fifth")
 	// A VM that exists already, such as one that was imported, gets its schedules too.
 	c.Ask("a", "snapshot", "schedule", "db", "--off")

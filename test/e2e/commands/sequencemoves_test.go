@@ -357,7 +357,7 @@ func (s *sequence) anyFile(v client.VM) bool {
 }
 
 func (s *sequence) restoreCluster() {
-	out, o := s.tandem("cluster restore --from cluster.json --start --force --format json")
+	out, o := s.tandem("cluster recover --from cluster.json --start --force --format json")
 	var results []struct {
 		Name, Error string
 		Kept        bool

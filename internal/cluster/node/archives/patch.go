@@ -53,7 +53,7 @@ func (w *rewinding) patchHost(s *registry.Snapshot) string {
 	if !disks.InSameDrives(v, w.At.Time, w.Definition.Spec.Disks) || observe.IsOn(s, v) && !logged {
 		return ""
 	}
-	if host, err := w.rw.Records.DiskHost(s, v); err == nil && !s.LacksTasks(host) {
+	if host, err := w.rw.Records.DiskHost(s, v); err == nil {
 		return host
 	}
 	return ""

@@ -328,7 +328,7 @@ func (w *rewinding) start(ctx context.Context, r *tasks.Run) error {
 		resumes, _ := s.Resume(v)
 		primary := observe.InstanceOf(s, v).Primary.State
 		shutDownAgain := primary == cluster.PoweredOff && s.Claims[vm].Epoch > w.Fill.View.Epoch
-		stopped := !w.Fill.Older && (!v.Power || shutDownAgain)
+		stopped := !v.Power || shutDownAgain
 		running := primary == cluster.Running && resumes == ""
 		return !w.Fill.Job.Start || stopped || running, nil
 	})

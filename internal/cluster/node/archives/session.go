@@ -63,7 +63,7 @@ func (s *session) run(ctx context.Context, earlier *session) {
 func (s *session) connect(ctx context.Context) error {
 	raw, err := s.replica.DialArchive(ctx)
 	if err != nil {
-		return fmt.Errorf("the primary does not send its log; if it is of an older tandem, move it to another host: %w", err)
+		return fmt.Errorf("the primary does not send its log: %w", err)
 	}
 	conn := feed.NewConn(raw)
 	defer conn.Close()

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
-	"slices"
 	"sync"
 
 	"tandem/client"
@@ -93,7 +92,7 @@ func (t *Trail) Spread(ctx context.Context) error {
 		return err
 	}
 	s := t.records.Newest()
-	servers := slices.DeleteFunc(t.records.SnapshotPeers(s), func(h client.Node) bool { return h.Release < client.Release09 })
+	servers := t.records.SnapshotPeers(s)
 	errs := make([]error, len(servers))
 	var sending sync.WaitGroup
 	for i, server := range servers {

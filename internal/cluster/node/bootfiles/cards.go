@@ -7,13 +7,11 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/nic"
 )
@@ -74,22 +72,8 @@ func judgeRoute(findings []Finding) (warnings []string, err error) {
 	return warnings, nil
 }
 
-// newerCards returns a VM's cards if an older daemon would not understand them, and otherwise nil.
-func newerCards(s client.Spec) []string {
-	if list := s.Networks(); len(list) > 1 || !slices.Equal(list, specs.NetworksOf(s)) {
-		return list
-	}
-	return nil
-}
-
-// JudgeCards checks the hosts' findings about a VM's bridges and routed card. It also refuses cards that an older daemon would leave out.
-func JudgeCards(q bootRequest, findings []Finding) (warnings []string, err error) {
-	older := hostsWhere(findings, func(f Finding) bool {
-		return client.Missing(f.err) || f.err != nil && client.UnknownField.MatchString(f.err.Error())
-	})
-	if len(q.Cards) > 0 && len(older) > 0 {
-		return nil, api.Refuse("several network cards, mac= and vlan= need a newer tandem on %s: upgrade all hosts first", strings.Join(older, " and "))
-	}
+// JudgeCards checks the hosts' findings about a VM's bridges and routed card.
+func JudgeCards(findings []Finding) (warnings []string, err error) {
 	routed, err := judgeRoute(findings)
 	if err != nil {
 		return nil, err
@@ -100,6 +84,6 @@ func JudgeCards(q bootRequest, findings []Finding) (warnings []string, err error
 
 // SurveyCards asks all hosts whether they can connect a VM's cards.
 func (bf *Finder) SurveyCards(ctx context.Context, s *registry.Snapshot, spec client.Spec) (warnings []string, err error) {
-	q := bootRequest{Network: spec.Network, Cards: newerCards(spec)}
-	return JudgeCards(q, bf.Survey(ctx, s, q))
+	q := bootRequest{Network: spec.Network, Cards: spec.Networks()}
+	return JudgeCards(bf.Survey(ctx, s, q))
 }

@@ -77,7 +77,7 @@ type bootRequest struct {
 	CDROM    string       `json:"cdrom,omitempty"`
 	Second   string       `json:"second_cdrom,omitempty"`
 	Network  string       `json:"network,omitempty"`
-	Cards    []string     `json:"cards,omitempty"` // all cards, unless Network says everything; older daemons refuse the field
+	Cards    []string     `json:"cards,omitempty"` // all cards
 	Pins     *client.Pins `json:"pins,omitempty"`
 	Keep     bool         `json:"keep,omitempty"`  // copy what is found into the boot cache
 	Fetch    bool         `json:"fetch,omitempty"` // download x86-64 firmware that the host lacks
@@ -86,7 +86,7 @@ type bootRequest struct {
 // BootRequestOf returns the part of a spec that hosts ask each other about.
 func BootRequestOf(s client.Spec) bootRequest {
 	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, CDROM: vmspec.Disc(s, 0), Second: vmspec.Disc(s, 1),
-		Network: s.Network, Cards: newerCards(s), Pins: s.Pins}
+		Network: s.Network, Cards: s.Networks(), Pins: s.Pins}
 }
 
 func (q bootRequest) spec() client.Spec {

@@ -43,17 +43,6 @@ func markFirmware(s *client.Spec, isPCFirmware bool, imageArch string) error {
 	return vmspec.CheckPCFirmware(*s)
 }
 
-// WarnOfOlderHosts returns the warnings about hosts with an older release. Like allowForOlderHosts, it may remove the seed from the pins.
-func WarnOfOlderHosts(vm string, s client.Spec, older []string) (warnings []string) {
-	if !specs.BootsPCFirmware(s) {
-		return allowForOlderHosts(vm, s.Pins, older)
-	}
-	for _, h := range older {
-		warnings = append(warnings, h+" runs an older tandem without UEFI and BIOS firmware, and can't run "+vm+" until it is upgraded")
-	}
-	return warnings
-}
-
 // FetchFirmware makes sure that this host has a kind of firmware, before the hosts are surveyed. It does nothing
 // for other names. A witness keeps no boot files, so it leaves that to the survey.
 func (bf *Finder) FetchFirmware(ctx context.Context, s *registry.Snapshot, q *bootRequest) error {

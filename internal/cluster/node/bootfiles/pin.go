@@ -28,24 +28,6 @@ func hostsWhere(findings []Finding, match func(Finding) bool) (hosts []string) {
 	return hosts
 }
 
-// OlderHosts lists the hosts whose daemons do not know about pins.
-func OlderHosts(findings []Finding) []string {
-	return hostsWhere(findings, func(f Finding) bool { return client.Missing(f.err) })
-}
-
-// allowForOlderHosts warns of hosts that know no pins. If there are any, it removes the seed, because a backup there could not
-// provide that device.
-func allowForOlderHosts(vm string, pins *client.Pins, older []string) (warnings []string) {
-	for _, h := range older {
-		warnings = append(warnings, h+" runs an older tandem, and needs its own copy of what "+vm+" boots until it is upgraded")
-	}
-	if len(older) > 0 && pins.Seed != "" {
-		pins.Seed = ""
-		warnings = append(warnings, fmt.Sprintf("%s gets no cloud-init seed for now: upgrade %s, then stop it and run 'tandem image pin %s'", vm, strings.Join(older, " and "), vm))
-	}
-	return warnings
-}
-
 // judgeBridge refuses a bridge that no host can use, and warns of each host that can't.
 func judgeBridge(findings []Finding) (warnings []string, err error) {
 	for _, f := range findings {

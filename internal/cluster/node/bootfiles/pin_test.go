@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"tandem/client"
-	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
@@ -51,17 +50,6 @@ func TestJudgeBridge(t *testing.T) {
 	}
 	if _, err := judgeBridge([]Finding{lacks, lacks}); err == nil {
 		t.Error("a bridge that no host has is accepted")
-	}
-}
-
-// A VM gets no seed while a host's daemon is too old to attach it, and the operator is told.
-func TestSeedAndOlderHosts(t *testing.T) {
-	pins := client.Pins{Seed: recordstest.SumOf("seed")}
-	if warnings := allowForOlderHosts("vm", &pins, OlderHosts([]Finding{{host: "a"}, {host: "b", err: errors.New("it is down")}})); warnings != nil || pins.Seed == "" {
-		t.Errorf("without older hosts: %q, seed %q", warnings, pins.Seed)
-	}
-	if warnings := allowForOlderHosts("vm", &pins, OlderHosts([]Finding{{host: "b", err: api.NotFound("route", "")}})); len(warnings) != 2 || pins.Seed != "" {
-		t.Errorf("with an older host: %q, seed %q", warnings, pins.Seed)
 	}
 }
 

@@ -5,7 +5,6 @@ package disks
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -127,9 +126,5 @@ func bestForDisks(s *registry.Snapshot, v client.VM, from string, peers []client
 }
 
 func (sg *Storage) askToFetchDisks(ctx context.Context, peer client.Node, vm string, set diskSet) error {
-	err := sg.peers.AskPeer(ctx, peer, 0, "POST", "vms/"+url.PathEscape(vm)+"/fetch-disks", set, nil)
-	if client.Missing(err) {
-		return errors.New("it runs an older tandem: upgrade it")
-	}
-	return err
+	return sg.peers.AskPeer(ctx, peer, 0, "POST", "vms/"+url.PathEscape(vm)+"/fetch-disks", set, nil)
 }

@@ -30,11 +30,10 @@ import (
 type Fill struct {
 	filler *Filler
 
-	VM    client.VM   `json:"vm"`
-	Job   Filling     `json:"job"`
-	From  map[int]int `json:"from,omitempty"`  // see Filling.from
-	Live  bool        `json:"live,omitempty"`  // the source is a running VM, of which a temporary snapshot is taken
-	Older bool        `json:"older,omitempty"` // an older daemon, which has no tasks, does the work
+	VM   client.VM   `json:"vm"`
+	Job  Filling     `json:"job"`
+	From map[int]int `json:"from,omitempty"` // see Filling.from
+	Live bool        `json:"live,omitempty"` // the source is a running VM, of which a temporary snapshot is taken
 
 	// View is the record of the filling in etcd. While it shows work in progress, no daemon of any release starts the VM.
 	View   registry.Filling  `json:"view"`
@@ -82,11 +81,8 @@ func (w *Fill) Prepare(ctx context.Context, r *tasks.Run, host string) error {
 	if err == nil && !w.Job.Empty {
 		err = CheckRestorable(s, v)
 	}
-	if err != nil || w.Older {
+	if err != nil {
 		return err
-	}
-	if peer, _ := s.Node(host); s.LacksTasks(host) {
-		return w.askOlder(ctx, r, peer)
 	}
 	plan, err := w.filler.planAt(ctx, s, host, v.Name, w.Job)
 	if err != nil {
@@ -113,7 +109,7 @@ func (w *Fill) claim(ctx context.Context, r *tasks.Run, s *registry.Snapshot, si
 	return w.publish(ctx)
 }
 
-// publish writes View to etcd, unless the VM or the task is gone, or an older daemon has begun another filling.
+// publish writes View to etcd, unless the VM or the task is gone, or another filling has begun.
 func (w *Fill) publish(ctx context.Context) error {
 	w.View.Node, w.View.Boot, w.View.Ended = w.filler.records.Self(), w.filler.local.Boot, time.Now().Unix()
 	return w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v client.VM) error {
@@ -140,9 +136,6 @@ func (w *Fill) withVM(ctx context.Context, do func(*etcd.Client, *registry.Snaps
 // Phases implements tasks.Work. A restore commits when it stops the VM, whose memory is then lost.
 func (w *Fill) Phases() (list []tasks.Phase) {
 	add := func(needed bool, p tasks.Phase) {
-		if w.Older {
-			p.Do = w.followOlder
-		}
 		if needed {
 			list = append(list, p)
 		}

@@ -22,9 +22,7 @@ import (
 // Undo implements tasks.Work. A new VM is removed with its disks. A VM that was being restored keeps its old disks if they are intact.
 func (w *Fill) Undo(ctx context.Context, r *tasks.Run) (err error) {
 	switch t := r.Task(); {
-	case w.Older && t.CancelledBy != "" && !t.Committed:
-		return tasks.ErrTooLate
-	case w.Older, w.VM.Name == "":
+	case w.VM.Name == "":
 		return nil
 	case w.Filled: // The task's host was lost after it had written all data.
 		err = w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, _ client.VM) error {

@@ -63,12 +63,9 @@ func (dr *Drives) Move(ctx context.Context, name string, q client.DiskMoveReques
 	return struct{}{}, err
 }
 
-// CancelMove cancels the move of a disk. A move that an older daemon has begun has no task, so its primary is asked directly.
+// CancelMove cancels the move of a disk.
 func (dr *Drives) CancelMove(ctx context.Context, name string) (struct{}, error) {
-	if found, err := dr.filler.tasks.CancelOf(ctx, name, client.TaskDiskMove); found || err != nil {
-		return struct{}{}, err
-	}
-	return struct{}{}, dr.relay.Request(ctx, name, control.CancelMove{}, client.Event{Text: "cancel the move of a disk"})
+	return struct{}{}, dr.filler.tasks.CancelOf(ctx, name, client.TaskDiskMove)
 }
 
 func checkDiskMove(v client.VM, q client.DiskMoveRequest) error {

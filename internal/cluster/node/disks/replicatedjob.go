@@ -29,8 +29,6 @@ type DiskJob struct {
 	Bytes  uint64 `json:"bytes,omitempty"`  // the size of that disk
 	// Adopt makes the host's copies the only current ones, by taking an epoch of a VM that is off.
 	Adopt bool `json:"adopt,omitempty"`
-	// Snapshot is the number of a snapshot to take of the VM, which is off.
-	Snapshot uint64 `json:"snapshot,omitempty"`
 }
 
 // DiskJobAt has a host do a job.
@@ -39,9 +37,6 @@ func (fl *Filler) DiskJobAt(ctx context.Context, s *registry.Snapshot, host, vm 
 		return fl.diskJobHere(ctx, vm, job)
 	}
 	peer, _ := s.Node(host)
-	if _, can := s.Storage[host]; !can {
-		return api.Refuse("%s runs an older tandem, which does not support replicated disks: upgrade it first", host)
-	}
 	return fl.peers.AskPeer(ctx, peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(vm)+"/disk-job", job, nil)
 }
 
@@ -58,9 +53,6 @@ func (fl *Filler) diskJobHere(ctx context.Context, vm string, job DiskJob) error
 	v, is := s.VM(vm)
 	if !is {
 		return api.NotFound("VM", vm)
-	}
-	if p, err := fl.table.PrimaryHere(vm); err == nil && !p.DiskDir {
-		return api.Refuse("the primary of %s was started by an older tandem, which does not support replicated disks: move it with tandem migrate, then try again", vm)
 	}
 	// The disk of a pending attachment may exist already: on this host from before a restart, or on another host from before a failover.
 	pending, _ := v.PendingChange()
@@ -84,10 +76,6 @@ func (fl *Filler) diskJobHere(ctx context.Context, vm string, job DiskJob) error
 		if _, err := fl.takeEpoch(ctx, v, processes.NewToken(), func(*registry.Snapshot) (bool, error) { return true, nil }); err != nil {
 			return err
 		}
-	}
-	if job.Snapshot != 0 {
-		_, err := fl.tasks.Begin(byOlder(ctx), fl.snapshotRequest(vm, job.Snapshot))
-		return err
 	}
 	fl.storage.awaitReport(ctx, vm)
 	return nil

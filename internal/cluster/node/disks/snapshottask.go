@@ -73,9 +73,6 @@ func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 	if need.Host, err = fl.records.DiskHost(s, v); err != nil {
 		return err
 	}
-	if s.LacksTasks(need.Host) {
-		return fl.DiskJobAt(ctx, s, need.Host, v.Name, DiskJob{Snapshot: w.Number})
-	}
 	w.OffOn, w.Epoch = need.Host, s.Claims[v.Name].Epoch
 	name := snapshot.Name(w.Number)
 	r.SetResult(client.SnapshotInfo{Snapshot: client.Snapshot{Name: name, Taken: snapshot.Time(name)}, Host: w.OffOn, State: client.SnapshotTaking})

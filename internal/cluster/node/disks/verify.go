@@ -80,12 +80,9 @@ func (vf *Verifier) Start(ctx context.Context, name string, q client.VerifyReque
 	return before, vf.begin(ctx, v, before.Newest, o.Prefer != "", func(ctx context.Context) error { return vf.relay.Request(ctx, name, o, asked) })
 }
 
-// Stop aborts a verification. A verification that an older daemon has begun has no task, so its primary is asked directly.
+// Stop aborts a verification.
 func (vf *Verifier) Stop(ctx context.Context, name string) (struct{}, error) {
-	if found, err := vf.tasks.CancelOf(ctx, name, client.TaskDiskVerify); found || err != nil {
-		return struct{}{}, err
-	}
-	return struct{}{}, vf.relay.Request(ctx, name, control.StopVerifying{}, client.Event{Text: "stop verifying the disks"})
+	return struct{}{}, vf.tasks.CancelOf(ctx, name, client.TaskDiskVerify)
 }
 
 // SetSchedule changes how often and how fast a VM's disks are verified.

@@ -30,13 +30,13 @@ func (ec *Collector) KeepProofs(ctx context.Context, c *etcd.Client, s *registry
 	}
 }
 
-// NoteConditions stores since when the conditions last, and ends mutes. Only the first host that is up and knows conditions does this.
+// NoteConditions stores since when the conditions last, and ends mutes. Only the first host that is up does this.
 // downSince says when the outages of VMs have begun, which is earlier than their conditions.
 func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time, downSince map[string]time.Time) error {
 	view := ec.health.View.Load()
 	first := slices.IndexFunc(s.Nodes, func(h client.Node) bool {
 		_, up := s.Alive[h.Name]
-		return up && h.Release >= client.Release07
+		return up
 	})
 	responsible := first >= 0 && s.Nodes[first].Name == ec.records.Self()
 	if !responsible || view == nil || view.Revision != s.Revision {

@@ -38,9 +38,9 @@ func (ch *Changer) Keep(ctx context.Context, s *registry.Snapshot) {
 }
 
 // driverOf returns the one host that works on a change. That is the primary's host, because it sees the primary's state. If the VM
-// is off, or that host runs an older release, it is the host that received the request, or else the first host that is up.
+// is off, it is the host that received the request, or else the first host that is up.
 func driverOf(s *registry.Snapshot, v client.VM, c client.HardwareChange) string {
-	if h, _ := s.Node(s.Claims[v.Name].Node); h.Release >= client.Release07 && !isOff(s, v) {
+	if h, known := s.Node(s.Claims[v.Name].Node); known && !isOff(s, v) {
 		return h.Name
 	}
 	_, up := s.Alive[c.Host]
@@ -48,7 +48,7 @@ func driverOf(s *registry.Snapshot, v client.VM, c client.HardwareChange) string
 		return c.Host
 	}
 	for _, h := range s.Nodes {
-		if _, up := s.Alive[h.Name]; up && h.Release >= client.Release07 {
+		if _, up := s.Alive[h.Name]; up {
 			return h.Name
 		}
 	}
@@ -129,7 +129,7 @@ func isRefusal(err error) bool {
 	return is && f.Code != http.StatusServiceUnavailable && !records.Silent(err)
 }
 
-// report asks the primary about a change. If the primary runs under an older daemon, only its answers to orders are available.
+// report asks the primary about a change. If the primary is on another host, only its answers to orders are available.
 func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, a *attempt) converge.Report {
 	primary := observe.InstanceOf(s, v).Primary
 	switch {

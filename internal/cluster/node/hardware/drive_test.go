@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/converge"
 	"tandem/internal/cluster/etcd"
@@ -232,7 +233,7 @@ func simulate(t *testing.T, steps int, bug func(*converge.Report)) (err error) {
 		v := client.VM{Name: "db", Spec: client.Spec{Disks: []client.Disk{client.EmptyDrive}}}
 		w.must(c.CreateVM(t.Context(), s, v, registry.Secrets{}), c.SaveState(t.Context(), s, "db", registry.State{}))
 		for _, host := range []string{"a", "b"} {
-			w.must(c.SaveNode(t.Context(), s, client.Node{Name: host, Release: client.CurrentRelease}), c.Heartbeat(host).Save(t.Context(), registry.Alive{}))
+			w.must(c.SaveNode(t.Context(), s, client.Node{Name: host, Release: client.Release(release.Current)}), c.Heartbeat(host).Save(t.Context(), registry.Alive{}))
 			w.restart(host)
 		}
 		err = w.run(steps)

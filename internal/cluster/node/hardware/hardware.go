@@ -149,7 +149,7 @@ func (ch *Changer) await(ctx context.Context, name, id string) (v client.VM, err
 		case !exists:
 			err = api.NotFound("VM", name)
 		case !known:
-			err = api.Refuse("a daemon of an older release has dropped the change: compare tandem info %s with the guest, and repeat the command", name)
+			err = api.Refuse("the VM's record no longer has the change: compare tandem info %s with the guest, and repeat the command", name)
 		case c.Error != "":
 			err = api.Failf(c.Status, "%s", c.Error)
 		}

@@ -31,12 +31,6 @@ func (hm *Monitor) evidence() Own {
 	return Own{}
 }
 
-// MissesService reports whether a VM's service port has answered this host under its current primary, and no longer does.
-func (hm *Monitor) MissesService(vm string) bool {
-	f := hm.evidence().Evidence[vm].Find(client.TestPort, registry.Segment{})
-	return f.Result == client.Failed && !f.Earlier
-}
-
 // ServiceAnswers reports whether a VM passes its checks, or its service port answers every host that checks it. It returns nil if that is not known.
 func (hm *Monitor) ServiceAnswers(vm string) *bool {
 	i, _ := hm.VM(vm)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/base/testhook"
 	"tandem/internal/cluster/etcd"
 )
@@ -116,10 +117,13 @@ func EtcdURLOf(server client.Node) (url string, known bool) {
 }
 
 // PeerURLOf returns the PeerURL that belongs to a ClientURL.
-func PeerURLOf(clientURL string) string {
+func PeerURLOf(clientURL string) string { return SettingsAt(clientURL).PeerURL() }
+
+// SettingsAt returns the address and the port of the machine that has a ClientURL.
+func SettingsAt(clientURL string) *Settings {
 	host, port, _ := net.SplitHostPort(strings.TrimPrefix(clientURL, "https://"))
 	p, _ := strconv.Atoi(port) // without one, nobody answers there
-	return (&Settings{Address: host, Port: p}).PeerURL()
+	return &Settings{Address: host, Port: p}
 }
 
 // Peers are where other daemons serve each other, by etcd's addresses: all know no more
@@ -207,7 +211,7 @@ func (s *Settings) ServerConfig(state string) etcd.ServerConfig {
 
 // Record is this node's entry in the registry.
 func (s *Settings) Record() client.Node {
-	n := client.Node{Name: s.Name, Address: s.Address, Domain: s.Domain, Labels: s.Labels, Witness: s.Witness, Joined: time.Now().UTC(), Release: client.CurrentRelease}
+	n := client.Node{Name: s.Name, Address: s.Address, Domain: s.Domain, Labels: s.Labels, Witness: s.Witness, Joined: time.Now().UTC(), Release: client.Release(release.Current)}
 	if !s.Witness {
 		n.Join = s.JoinAddr()
 	}

@@ -18,6 +18,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/keyring"
@@ -153,15 +154,15 @@ func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admiss
 	if !etcd.ValidName(q.Name) || ip == nil || !strings.HasPrefix(q.Peer, "https://"+net.JoinHostPort(q.Address, "")) {
 		return a, fmt.Errorf("name %q or address %q is not valid", q.Name, q.Address)
 	}
+	if err := release.Check(q.Name, release.Number(q.Release)); err != nil {
+		return a, err
+	}
 	s, err := c.Load(ctx)
 	if err != nil {
 		return a, err
 	}
 	if _, is := s.Node(q.Name); is {
 		return a, fmt.Errorf("there is a node %s already: choose another name, or run tandem cluster remove %s first", q.Name, q.Name)
-	}
-	if q.Release < client.Release09 && s.Trust.SealsSecrets() {
-		return a, fmt.Errorf("this cluster encrypts its secrets, which needs release %v or later: upgrade %s, and join again", client.Release09, q.Name)
 	}
 	var list []etcd.Member
 	if ad.records.Settings().Embedded {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"tandem/internal/base/certs"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
@@ -207,7 +208,7 @@ func (mb *Member) History() split.History {
 func (mb *Member) Standing() split.Standing {
 	state, trouble := mb.keyring.State(), mb.records.Trouble()
 	s := split.Standing{Name: mb.records.Self(), Witness: mb.local.Witness, History: mb.History(), Seats: state.Seats, Round: state.Round,
-		SuspectsRollback: errors.Is(trouble, etcd.ErrForgot)}
+		Release: release.Current, SuspectsRollback: errors.Is(trouble, etcd.ErrForgot)}
 	if dump := mb.records.Remembered(); dump != nil && keyring.HistoryOf(dump).Compare(s.History) == 0 {
 		s.Revision = dump.Revision
 	}

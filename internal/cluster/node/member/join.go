@@ -22,6 +22,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/base/release"
 	"tandem/internal/base/seal"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
@@ -238,7 +239,7 @@ func (mb *Member) Join(ctx context.Context, r client.JoinRequest) error {
 		if err != nil {
 			return err
 		}
-		a, err := mb.ask(ctx, t, admissionRequest{t.Secret, s.Name, s.Address, s.PeerURL(), s.Witness, request, client.CurrentRelease})
+		a, err := mb.ask(ctx, t, admissionRequest{t.Secret, s.Name, s.Address, s.PeerURL(), s.Witness, request, client.Release(release.Current)})
 		if err != nil {
 			return err
 		}

@@ -40,11 +40,6 @@ func (ks *Keys) newStrictCA(name string) (*certs.CA, seal.PublicKey, error) {
 	return ca, public, err
 }
 
-func isUpgraded(s *registry.Snapshot) bool {
-	oldest, _ := s.OldestRelease()
-	return oldest >= client.Release09
-}
-
 // reseal makes the next key for secrets the current one, and encrypts all secrets with it.
 func (ro *Rotation) reseal(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 	t := &s.Trust

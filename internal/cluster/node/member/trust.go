@@ -14,6 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
@@ -115,7 +116,7 @@ func (ro *Rotation) nextStep(ctx context.Context, c *etcd.Client, set *local.Set
 	}
 	own := client.Certificate{Key: certs.KeyID(identity.Leaf), Issuer: issuer, Trusts: trusts, Until: identity.Leaf.NotAfter.Unix()}
 	own.Renew = identity.Leaf.NotAfter.Add(-ro.local.CertificateLife / 3).Unix()
-	sameProgram := me.Program == ro.local.Program && me.Release == client.CurrentRelease && me.MachineKey == ro.keyring.Public()
+	sameProgram := me.Program == ro.local.Program && me.Release == client.Release(release.Current) && me.MachineKey == ro.keyring.Public()
 	if me.Certificate != own || !sameProgram || !slices.Equal(me.Links, ro.local.LinkAddresses(set)) {
 		if err := ro.local.RenewVMKeys(set); err != nil { // after an upgrade, or a crash during a renewal
 			return err
@@ -167,7 +168,7 @@ func (ro *Rotation) recordOwnKey(ctx context.Context, c *etcd.Client, set *local
 		return nil
 	}
 	h.Certificate, h.Program, h.Links = cert, ro.local.Program, ro.local.LinkAddresses(set)
-	h.Release, h.MachineKey = client.CurrentRelease, ro.keyring.Public()
+	h.Release, h.MachineKey = client.Release(release.Current), ro.keyring.Public()
 	return c.SaveNode(ctx, s, h)
 }
 
@@ -203,7 +204,7 @@ func (ro *Rotation) Rotate(ctx context.Context, c *etcd.Client, s *registry.Snap
 	}
 	t := registry.Trust{Round: was.Round + 1, Since: time.Now().UTC(), SealKey: was.SealKey}
 	var next *certs.CA
-	if name := fmt.Sprintf("tandem cluster %s, CA %d", ro.records.Settings().Cluster, t.Round); was.SealsSecrets() || isUpgraded(s) {
+	if name := fmt.Sprintf("tandem cluster %s, CA %d", ro.records.Settings().Cluster, t.Round); was.SealsSecrets() || len(s.AwaitingUpgrade()) == 0 {
 		next, t.NextSealKey, err = ro.keys.newStrictCA(name)
 	} else {
 		next, err = certs.NewCA(name)

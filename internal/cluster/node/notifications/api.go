@@ -71,9 +71,6 @@ func (nt *Notifier) PutNotification(ctx context.Context, name string, given clie
 		if err := t.Check(); err != nil {
 			return api.Refuse("%w", err)
 		}
-		if oldest, machines := nt.records.Newest().OldestRelease(); oldest < client.Release08 && len(machines) > 0 && t.NeedsRelease08() {
-			return api.Refuse("%s runs a release that sends no heartbeats, reminders or reports: upgrade it first", machines[0])
-		}
 		l.Put(t)
 		if len(l.AllTargets()) > client.MaxTargets {
 			return api.Refuse("a cluster has at most %d targets: remove one, or give one several recipients", client.MaxTargets)

@@ -24,7 +24,7 @@ func (ps *Peers) Admitted(s *tls.ConnectionState) (client.Node, error) {
 	}
 	leaf := s.PeerCertificates[0]
 	h, ok := ps.holder(leaf, ps.records.Newest())
-	if !ok && ps.isSignedByCA(leaf) { // the key may have been recorded only a moment ago
+	if !ok && ps.IsSignedByCA(leaf) { // the key may have been recorded only a moment ago
 		if _, snap, err := ps.records.Load(context.Background()); err == nil {
 			h, ok = ps.holder(leaf, snap)
 		}
@@ -41,15 +41,15 @@ func (ps *Peers) holder(leaf *x509.Certificate, snap *registry.Snapshot) (client
 	key := certs.KeyID(leaf)
 	for _, h := range snap.Nodes {
 		keyless := h.Certificate.Key == "" && snap.Trust.Round == 0
-		if h.Certificate.Key == key || keyless && ps.isSignedByCA(leaf) && leaf.VerifyHostname(h.Address) == nil {
+		if h.Certificate.Key == key || keyless && ps.IsSignedByCA(leaf) && leaf.VerifyHostname(h.Address) == nil {
 			return h, true
 		}
 	}
 	return client.Node{}, false
 }
 
-// isSignedByCA reports whether a certificate was issued by the newest CA that this host knows.
-func (ps *Peers) isSignedByCA(leaf *x509.Certificate) bool {
+// IsSignedByCA reports whether the cluster's CA has issued a certificate.
+func (ps *Peers) IsSignedByCA(leaf *x509.Certificate) bool {
 	identity, err := ps.Identity()
 	if err != nil {
 		return false

@@ -64,19 +64,13 @@ func (pl *Planner) gaps(trial *registry.Snapshot, affected func(cluster.Instance
 	for _, in := range observed.VMs {
 		v, _ := trial.VM(in.VM)
 		removes := slices.ContainsFunc(d.Actions, func(a cluster.Action) bool {
-			return a.VM == in.VM && (a.Kind == cluster.SwapRoles || a.Kind == cluster.StopBackup || a.Kind == cluster.MigrateBackup)
+			return a.VM == in.VM && (a.Kind == cluster.SwapRoles || a.Kind == cluster.StopBackup)
 		})
 		losesOnlyBackup := removes && v.FT && in.Count(cluster.Protected) == 1
 		if !losesOnlyBackup || !affected(in) {
 			continue
 		}
-		reason := "no other host can take one more copy"
-		if host := observe.OlderServer(trial); host != "" {
-			reason = "the daemon on " + host + " runs a release that supports only one backup"
-		} else if !in.Several {
-			reason = "one of its copies runs a release that supports only one backup"
-		}
-		list = append(list, client.Gap{VM: in.VM, Reason: reason})
+		list = append(list, client.Gap{VM: in.VM, Reason: "no other host can take one more copy"})
 	}
 	return list, err
 }

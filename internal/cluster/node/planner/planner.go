@@ -64,7 +64,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[s
 	pl.mu.Lock()
 	defer pl.mu.Unlock()
 	votes := pl.records.Votes()
-	d.Policy, o.Now = observe.PolicyOf(s), observe.Ticks(now)
+	d.Policy, o.Now = cluster.DefaultPolicy(), observe.Ticks(now)
 	for _, h := range s.Nodes {
 		if !h.Witness {
 			host := observe.HostOf(h, s.Alive, pl.seen[h.Name])
@@ -111,10 +111,10 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[s
 }
 
 // avoidLackingHosts keeps new copies away from hosts that can't run them, by a label that only the
-// other hosts have. The VMs are in the order of the records.
+// other hosts have.
 func avoidLackingHosts(s *registry.Snapshot, vms []cluster.VM, hosts []cluster.Host) {
 	for i, vm := range vms {
-		lacks := func(h cluster.Host) bool { return specs.Lacks(s, h.Name, s.VMs[i]) != "" }
+		lacks := func(h cluster.Host) bool { return s.Alive[h.Name].Lacks[vm.Name] != "" }
 		if !slices.ContainsFunc(hosts, lacks) {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/records"
@@ -42,15 +43,11 @@ func TestGuestsOfAHost(t *testing.T) {
 	}
 }
 
-// A move is announced as a gap if there is no third server, or one of them is of an older release.
+// A move is announced as a gap if there is no third server.
 func TestGaps(t *testing.T) {
 	for want, change := range map[string]func(s *registry.Snapshot){
 		"[]":            func(*registry.Snapshot) {},
 		"no other host": func(s *registry.Snapshot) { delete(s.Alive, "c") },
-		"daemon on c":   func(s *registry.Snapshot) { s.Alive["c"] = registry.Alive{} },
-		"of its copies": func(s *registry.Snapshot) {
-			s.Copies["vm"]["b"] = registry.Copy{Token: "B", Role: observe.RoleBackup, Epoch: 4, State: "Replaying", Alive: true}
-		},
 	} {
 		s := recordstest.ThreeCopies()
 		s.States["vm"] = registry.State{Backup: s.States["vm"].Backup}
@@ -62,9 +59,6 @@ func TestGaps(t *testing.T) {
 		list, err := NewPlanner(lh, rc, health.NewMonitor(lh, rc)).gaps(s, func(cluster.Instance) bool { return true })
 		if err != nil || !strings.Contains(fmt.Sprint(list), want) {
 			t.Errorf("%v, %v; want %q", list, err, want)
-		}
-		if err := observe.CheckBackups(s, client.Spec{Backups: 2}); (err != nil) != (want == "daemon on c") {
-			t.Errorf("%s: two backups: %v", want, err)
 		}
 	}
 }
@@ -87,27 +81,24 @@ func TestMoveDuringTakeover(t *testing.T) {
 	}
 }
 
-// While a server runs a release that does not count the growth of copies, the others plan as it does. Otherwise each of two
-// servers might leave a start to the other. A rewind is admitted by the same room as the planner finds.
-func TestGrowthWaitsForAllServers(t *testing.T) {
+// A rewind is admitted by the same room as the planner finds, which counts the growth of copies.
+func TestRoomCountsGrowth(t *testing.T) {
 	const guest, offered = 512 << 20, 4 << 30
 	usual := cluster.DefaultPolicy()
-	for older, reserved := range map[string]int64{"": usual.Reserve(guest), "c": guest + usual.Overhead} {
-		s := recordstest.ThreeCopies()
-		st := s.States["vm"]
-		st.Memory, st.CPUs = guest, 1
-		s.States["vm"] = st
-		for host, a := range s.Alive {
-			a.Memory, a.Free, a.Reserves = offered, offered-guest-usual.Overhead, host != older
-			s.Alive[host] = a
-		}
-		d, _, err := newPlanner(t).Plan(s, time.Now(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if left, room := d.Hosts[0].Memory, observe.RoomOn(s, d.Hosts[0].Host); left != offered-reserved || room != left {
-			t.Errorf("with %q on an older release, the planner leaves %d MiB, and a rewind finds %d", older, left>>20, room>>20)
-		}
+	s := recordstest.ThreeCopies()
+	st := s.States["vm"]
+	st.Memory, st.CPUs = guest, 1
+	s.States["vm"] = st
+	for host, a := range s.Alive {
+		a.Memory, a.Free = offered, offered-guest-usual.Overhead
+		s.Alive[host] = a
+	}
+	d, _, err := newPlanner(t).Plan(s, time.Now(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left, room := d.Hosts[0].Memory, observe.RoomOn(s, d.Hosts[0].Host); left != offered-usual.Reserve(guest) || room != left {
+		t.Errorf("the planner leaves %d MiB, and a rewind finds %d", left>>20, room>>20)
 	}
 }
 
@@ -164,7 +155,7 @@ func TestEndedOff(t *testing.T) {
 
 // A VM does not start on a host that lacks its files, even if that host is preferred.
 func TestLackingHostIsAvoided(t *testing.T) {
-	alive := registry.Alive{CPUs: 2, Memory: 1 << 30, Free: 1 << 30, Versions: []uint32{1}}
+	alive := registry.Alive{Release: release.Current, CPUs: 2, Memory: 1 << 30, Free: 1 << 30, Versions: []uint32{1}}
 	lacking := alive
 	lacking.Lacks = map[string]string{"vm": "it lacks the kernel"}
 	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b"}}, Alive: map[string]registry.Alive{"a": lacking, "b": alive},

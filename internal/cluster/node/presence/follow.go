@@ -32,9 +32,6 @@ func NewFollower(lh *local.Host, rc *records.Records, ps *peers.Peers) *Follower
 // Keep begins to follow each server that is up, until a request to it fails.
 func (f *Follower) Keep(ctx context.Context, c *etcd.Client) error {
 	for _, peer := range f.records.PeersUp(f.records.Newest()) {
-		if peer.Release < client.Release08 {
-			continue
-		}
 		if _, already := f.following.LoadOrStore(peer.Name, nil); !already {
 			f.local.Go(func() {
 				defer f.following.Delete(peer.Name)

@@ -4,7 +4,7 @@
 //
 // The lease says that the server is up, and its Alive record is written when a fact in the record changes. The times and counters
 // in that record change constantly, so the other daemons fetch them from this daemon (follow.go). While some machine does not
-// fetch them, because it runs an older release or can't reach this daemon, they are written to etcd too.
+// fetch them, because it can't reach this daemon, they are written to etcd too.
 package presence
 
 import (

@@ -3,7 +3,6 @@
 package processes
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -17,7 +16,6 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/observe"
-	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/ft"
 	"tandem/internal/host/control"
@@ -95,7 +93,7 @@ func reviewOneOfSeveral(b *registry.Backup, cl registry.Claim, primary control.S
 // wasDismissed reports whether a copy was a ready backup that its primary has ended on purpose, as it does
 // to change a replicated disk. The copy's host may say so only after the loss has been counted as a failure.
 func wasDismissed(st registry.State, c registry.Copy) bool {
-	return !c.Alive && cmp.Or(ft.Cause(c.Cause), older.Cause(c.Why)) == ft.LetGo &&
+	return !c.Alive && ft.Cause(c.Cause) == ft.LetGo &&
 		slices.ContainsFunc(st.Orders(), func(b registry.Backup) bool { return b.Token == c.Token && b.Ready && !b.Lagged })
 }
 

@@ -11,6 +11,7 @@ import (
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/core/ft"
 	"tandem/internal/host/control"
 )
 
@@ -68,18 +69,18 @@ func TestEventsNameHosts(t *testing.T) {
 // A young backup that ends delays the next one, unless its primary has dismissed it.
 func TestDismissalIsNoFailure(t *testing.T) {
 	_, rc := recordstest.Host(t, "a")
-	for why, want := range map[string]int{"this copy has halted: dismissed by the primary": 0, "the process was killed": 1} {
+	for cause, want := range map[ft.Cause]int{ft.LetGo: 0, "": 1} {
 		s := recordstest.ThreeCopies()
 		st := s.States["vm"]
 		st.More[0].Since = time.Now().Unix()
-		put(s, "vm", "c", registry.Copy{Token: "C", Role: observe.RoleBackup, Why: why})
+		put(s, "vm", "c", registry.Copy{Token: "C", Role: observe.RoleBackup, Cause: string(cause)})
 		p := &process{Token: "P", alive: true, status: control.Status{Role: observe.RolePrimary, State: "Protected", Epoch: 3}}
 		st.Backup.Over = "it has ended"
 		for range 2 {
 			st, _ = (&Executor{records: rc}).nextState(s, s.VMs[0], st, p)
 		}
 		if st.Failures != want {
-			t.Errorf("%s: %d failures, want %d", why, st.Failures, want)
+			t.Errorf("%q: %d failures, want %d", cause, st.Failures, want)
 		}
 	}
 }

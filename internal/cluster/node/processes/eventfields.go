@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"tandem/client"
-	"tandem/internal/cluster/older"
 	"tandem/internal/host/control"
 )
 
@@ -25,9 +24,6 @@ func (tb *Table) eventOf(vm string, r control.Record) client.Event {
 		_, e.Detail, _ = strings.Cut(r.Text, ": ")
 	case "live":
 		e.Text = fmt.Sprintf("the copy on %s is the VM now, from step %d", tb.records.Self(), r.Step)
-	}
-	if e.Cause == "" && e.To != "" {
-		e.Cause = string(older.Cause(e.Detail))
 	}
 	return e
 }

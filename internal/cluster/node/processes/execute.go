@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/bootfiles"
@@ -76,7 +77,6 @@ func (ex *Executor) ReportCopies(ctx context.Context, c *etcd.Client, s *registr
 		now := p.copyRecord()
 		ex.table.mu.Unlock()
 		now.Guest = cmp.Or(now.Guest, observe.GuestOf(s, vm, ex.records.Self()))
-		now.ServiceDown = now.Alive && ex.health.MissesService(vm) // for older daemons
 		if !etcd.HasCopy(s, vm, ex.records.Self(), now) {
 			if err := c.SaveCopy(ctx, vm, ex.records.Self(), now); err != nil {
 				continue
@@ -257,7 +257,7 @@ func (ex *Executor) do(ctx context.Context, c *etcd.Client, s *registry.Snapshot
 			return etcd.ErrChanged
 		}
 		return ex.orderBackup(ctx, c, s, a, p)
-	case cluster.StopBackup, cluster.MigrateBackup:
+	case cluster.StopBackup:
 		return ex.withdrawOrder(ctx, c, s, a, p)
 	case cluster.SwapRoles:
 		return ex.handOver(s, a, p)
@@ -295,7 +295,7 @@ func (ex *Executor) CollectResults(ctx context.Context, c *etcd.Client) {
 		select {
 		case r := <-ex.answers:
 			ex.Doing[r.action.VM] = observe.Doing{Kind: r.action.Kind, Until: time.Now().Add(doneTime)}
-			if r.err != nil || r.action.Kind == cluster.MigrateBackup { // whose order was taken back: that shows already
+			if r.err != nil {
 				delete(ex.Doing, r.action.VM)
 			}
 			if r.err != nil && !ex.handedOver(r.action) {
@@ -490,6 +490,6 @@ func (ex *Executor) Alive() registry.Alive {
 			free -= ex.records.Newest().States[vm].Memory + cluster.DefaultPolicy().Overhead
 		}
 	}
-	return registry.Alive{Boot: ex.local.Boot, HostBoot: ex.local.HostBoot, CPUs: cmp.Or(ex.local.CPUs, runtime.NumCPU()), Memory: ex.local.Memory, Free: max(0, free), Versions: ex.local.Versions, Guests: ex.local.Guests, Health: ex.health.Report(),
-		Lacks: ex.cache.Lacking(), SeveralBackups: true, Tasks: true, Reserves: true, CPUModel: ex.local.CPUModel, ScalesTSC: ex.local.ScalesTSC}
+	return registry.Alive{Release: release.Current, Boot: ex.local.Boot, HostBoot: ex.local.HostBoot, CPUs: cmp.Or(ex.local.CPUs, runtime.NumCPU()), Memory: ex.local.Memory, Free: max(0, free), Versions: ex.local.Versions, Guests: ex.local.Guests, Health: ex.health.Report(),
+		Lacks: ex.cache.Lacking(), SeveralBackups: true, Tasks: true, Reserves: true, CanArchive: true, CPUModel: ex.local.CPUModel, ScalesTSC: ex.local.ScalesTSC}
 }

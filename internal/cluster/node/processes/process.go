@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
@@ -44,16 +45,16 @@ type process struct {
 	PID     int       `json:"pid"`
 	Start   uint64    `json:"start"` // clock ticks from boot, tells reused numbers apart
 	Began   time.Time `json:"began"`
-	Round   int       `json:"round"` // of its certificates
-	// DiskDir says that it was given a directory for replicated disks, which older daemons did not do.
-	DiskDir bool      `json:"disk_dir,omitempty"`
+	Round   int       `json:"round"`         // of its certificates
 	Made    time.Time `json:"made,omitzero"` // when its VM was created
-	// SeveralBackups says that its release supports more than one backup. Older daemons did not set it.
+	// Only release 0.10 reads these after a downgrade, and needs them to be true.
+	DiskDir        bool `json:"disk_dir,omitempty"`
 	SeveralBackups bool `json:"several_backups,omitempty"`
+	Ties           bool `json:"ties,omitempty"`
+	// Release is that of its program. Daemons before 0.11 did not note it.
+	Release release.Number `json:"release,omitempty"`
 	// Rehearses says that it was started with --rehearse.
 	Rehearses bool `json:"rehearses,omitempty"`
-	// Ties says that its release knows registry.Claim.Reserved.
-	Ties bool `json:"ties,omitempty"`
 	// Timeout is the one that it was started with. Daemons whose copies could not change it did not set it.
 	Timeout time.Duration `json:"timeout_ns,omitempty"`
 	// Watched says that a daemon which notes requests to shut down has seen it run.
@@ -101,8 +102,8 @@ const (
 	offsetFile  = "events.offset"
 )
 
-// adopt takes over the processes that an earlier daemon has started.
-func (tb *Table) adopt() {
+// leftProcesses returns the processes that an earlier daemon has started. Some may have ended.
+func (tb *Table) leftProcesses() (left []*process) {
 	list, _ := filepath.Glob(filepath.Join(tb.local.Run, local.NotesDir, "*", processFile))
 	for _, path := range list {
 		p := &process{notes: filepath.Dir(path)}
@@ -117,7 +118,36 @@ func (tb *Table) adopt() {
 			p.PID = tb.local.System.FindReplica(p.Token, p.dir)
 			p.Start, _ = tb.local.System.StartTime(p.PID)
 		}
-		b, _ = os.ReadFile(p.note(offsetFile))
+		left = append(left, p)
+	}
+	return left
+}
+
+// CheckReleases fails if a running copy is too old or too new to be adopted. Release 0.10 has adopted copies of any age, so a copy
+// without a noted release is asked. One that does not answer passes, because it may only be starting or ending.
+func (tb *Table) CheckReleases() error {
+	for _, p := range tb.leftProcesses() {
+		if !tb.exists(p) {
+			continue
+		}
+		if p.Release == 0 {
+			status, err := p.client.Status()
+			if err != nil {
+				continue
+			}
+			p.Release = release.Of(status.Program)
+		}
+		if err := release.Check("the running copy of "+p.VM, p.Release); err != nil {
+			return fmt.Errorf("%w; with that release, replace the copy by a migration", err)
+		}
+	}
+	return nil
+}
+
+// adopt takes over the processes that an earlier daemon has started.
+func (tb *Table) adopt() {
+	for _, p := range tb.leftProcesses() {
+		b, _ := os.ReadFile(p.note(offsetFile))
 		p.offset, _ = strconv.ParseInt(string(b), 10, 64)
 		p.alive, p.heard = true, time.Now()
 		tb.procs[p.VM] = p
@@ -245,9 +275,9 @@ func ReportOf(s control.Status) registry.Copy {
 func (p *process) copyRecord() registry.Copy {
 	c := ReportOf(p.status)
 	c.Token, c.Role, c.Epoch, c.Address, c.PID, c.Alive = p.Token, p.Role, p.Epoch, p.Address, p.PID, p.alive
-	c.SeveralBackups, c.Regrouping = p.SeveralBackups, regrouping(p.status)
+	c.SeveralBackups, c.Regrouping = true, regrouping(p.status)
 	c.Resynced, c.ResyncLeft, c.Rehearses = p.resynced, p.resyncLeft, p.Rehearses
-	c.LinkLimits, c.Survived, c.Ties = p.status.LinkLimits(), p.survived, p.Ties
+	c.LinkLimits, c.Survived, c.Ties = p.status.LinkLimits(), p.survived, true
 	c.Timeout = cmp.Or(p.status.Timers.Timeout, p.Timeout)
 	c.CPU, c.Agent = string(p.supply), p.status.Agent
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
@@ -263,7 +293,7 @@ func (p *process) copyRecord() registry.Copy {
 // start starts a replica. The registry knows of it before it runs.
 func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *process, more ...string) error {
 	p.VM, p.dir, p.Began, p.alive = vm.Name, tb.local.Folder(vm.Name), time.Now(), true
-	p.Watched, p.Ties = true, true
+	p.Release, p.Watched, p.Ties = release.Current, true, true
 	p.notes = filepath.Join(tb.local.Run, local.NotesDir, vm.Name)
 	secrets, err := tb.records.Secrets(ctx, c, vm.Name, p.Role == observe.RolePrimary)
 	if err != nil {

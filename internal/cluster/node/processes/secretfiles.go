@@ -106,11 +106,7 @@ func (tb *Table) RenewCertificates(ctx context.Context, c *etcd.Client, s *regis
 			case slices.ContainsFunc(s.States[p.VM].Orders(), unready): // a backup is being started with the current certificates
 				continue
 			}
-			// A copy of an older release can't change its certificates. Try with the current ones first, so that the VM keeps
-			// them in that case.
-			if err = identify(p, secrets); err == nil {
-				secrets, err = tb.records.Secrets(ctx, c, p.VM, true)
-			}
+			secrets, err = tb.records.Secrets(ctx, c, p.VM, true)
 		}
 		if err == nil {
 			err = identify(p, secrets)

@@ -63,7 +63,6 @@ func (tb *Table) TakeOver() {
 type Replica struct {
 	VM, Token, Address string
 	PID                int
-	DiskDir            bool // see process
 	Status             control.Status
 	Client             *control.Client
 	Rehearses          bool
@@ -82,7 +81,7 @@ func (tb *Table) ReplicaOf(vm string) (Replica, bool) {
 	if p == nil || !p.alive {
 		return Replica{}, false
 	}
-	return Replica{p.VM, p.Token, p.Address, p.PID, p.DiskDir, p.status, p.client, p.Rehearses, p.heard, p.dir}, true
+	return Replica{p.VM, p.Token, p.Address, p.PID, p.status, p.client, p.Rehearses, p.heard, p.dir}, true
 }
 
 // Exclusively runs work that starts replicas, or that replaces the files of their disks. No two such calls overlap.
@@ -176,7 +175,7 @@ func (tb *Table) ScreenHere(ctx context.Context, name string, _ url.Values) (net
 	if err != nil {
 		return nil, err
 	}
-	if !p.Status.Screen { // a replica of an older version would not understand the request
+	if !p.Status.Screen {
 		return nil, api.Fail(http.StatusConflict, control.ErrNoScreen)
 	}
 	return control.DialScreen(ctx, p.file("control.sock"))

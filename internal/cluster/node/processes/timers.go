@@ -49,7 +49,7 @@ func countAlarms(s *registry.Snapshot, v client.VM, st registry.State, p *proces
 		}
 		*a = registry.Alarms{Count: a.Count + 1, Timeout: timeout, Epoch: epoch, Host: host, Unrest: now.Unix()}
 		text = "that was a false alarm: the copy on " + host + " was only slow"
-		timeoutGrows := observe.TimersOf(v.Spec, *a).Timeout > p.status.Timers.Timeout && observe.WhyFixedTimers(s, v.Name) == ""
+		timeoutGrows := observe.TimersOf(v.Spec, *a).Timeout > p.status.Timers.Timeout
 		if !a.AreMany(timeout) || timeoutGrows {
 			st.Failures = 0 // the next backup need not wait
 		}
@@ -70,7 +70,7 @@ func (tb *Table) passTimers(p *process, status control.Status) {
 		p.urgent, err = &t.Urgent, tb.local.System.Prioritize(p.PID, t.Urgent)
 	}
 	differs := status.Timers.Timeout != t.Timeout || status.Timers.MaxLag != t.MaxLag
-	if status.Role == observe.RolePrimary && differs && observe.WhyFixedTimers(s, p.VM) == "" {
+	if status.Role == observe.RolePrimary && differs {
 		err = p.client.Do(control.SetTimers{Timeout: t.Timeout, MaxLag: t.MaxLag})
 	}
 	if err != nil {

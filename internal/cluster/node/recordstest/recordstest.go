@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
@@ -24,10 +25,10 @@ func ThreeCopies() *registry.Snapshot {
 		Claims: map[string]registry.Claim{"vm": {Epoch: 3, Owner: "P", Node: "a"}}, Copies: map[string]map[string]registry.Copy{"vm": {}}}
 	for _, host := range []string{"a", "b", "c"} {
 		s.Nodes = append(s.Nodes, client.Node{Name: host})
-		s.Alive[host] = registry.Alive{SeveralBackups: true, CPUs: 1, Memory: 1 << 30, Free: 1 << 30, Versions: []uint32{1}}
-		s.Copies["vm"][host] = registry.Copy{Token: strings.ToUpper(host), Role: ft.RoleBackup.String(), Epoch: 4, State: "Replaying", Alive: true, SeveralBackups: true}
+		s.Alive[host] = registry.Alive{Release: release.Current, CPUs: 1, Memory: 1 << 30, Free: 1 << 30, Versions: []uint32{1}}
+		s.Copies["vm"][host] = registry.Copy{Token: strings.ToUpper(host), Role: ft.RoleBackup.String(), Epoch: 4, State: "Replaying", Alive: true}
 	}
-	s.Copies["vm"]["a"] = registry.Copy{Token: "P", Role: ft.RolePrimary.String(), Epoch: 3, State: "Protected", Alive: true, SeveralBackups: true}
+	s.Copies["vm"]["a"] = registry.Copy{Token: "P", Role: ft.RolePrimary.String(), Epoch: 3, State: "Protected", Alive: true}
 	var st registry.State
 	st.SetOrders([]registry.Backup{{Host: "b", Token: "B", Owner: "P", Epoch: 3, Ready: true},
 		{Host: "c", Token: "C", Owner: "P", Epoch: 3, Ready: true, Additional: true, Reached: true}})

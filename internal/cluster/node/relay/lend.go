@@ -32,7 +32,7 @@ func (rl *Relay) LendCertificates(ctx context.Context, s *registry.Snapshot, vm 
 			continue
 		}
 		err := rl.peers.AskPeer(ctx, peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(vm)+"/certificates/lend", Lending{dir}, nil)
-		if err != nil && !client.Missing(err) { // an older release can't lend
+		if err != nil {
 			return fmt.Errorf("%s: %w", peer.Name, err)
 		}
 	}

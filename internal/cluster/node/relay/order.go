@@ -15,7 +15,6 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
-	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )
@@ -31,7 +30,7 @@ var peerNames = map[control.Command]string{
 // peerRequest returns the end of the URL that takes an order to another daemon.
 func peerRequest(o control.Order) string {
 	command, arguments := o.Request()
-	return peerNames[command] + "?" + older.ArgumentsForPeer(arguments).Encode()
+	return peerNames[command] + "?" + arguments.Encode()
 }
 
 // Request sends an order to a VM's primary, and records an event that says who asked for it.
@@ -62,7 +61,7 @@ func (rl *Relay) Send(ctx context.Context, vm string, o control.Order) (c *etcd.
 func (rl *Relay) OrderForPeer(vm, order string, q url.Values) (none struct{}, _ error) {
 	for command, name := range peerNames {
 		if name == order {
-			return none, rl.askPrimary(vm, command, older.ArgumentsFromPeer(q))
+			return none, rl.askPrimary(vm, command, q)
 		}
 	}
 	return none, api.NotFound("order", order)

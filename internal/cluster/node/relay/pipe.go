@@ -4,19 +4,13 @@ package relay
 
 import (
 	"context"
-	"errors"
-	"net/http"
 
-	"tandem/client"
 	"tandem/internal/host/control"
 )
 
 // RunInGuest has the guest agent of a VM run a command with some input.
 func (rl *Relay) RunInGuest(ctx context.Context, vm, command string, input []byte) (control.Piped, error) {
 	conn, err := rl.openStream(ctx, vm, "pipe", nil, rl.table.PipeHere)
-	if refusal, ok := errors.AsType[client.UpgradeError](err); ok && (refusal.Status == http.StatusNotFound || refusal.Status == http.StatusMethodNotAllowed) {
-		err = errors.New("the primary's host runs an older release: upgrade that host, or move the VM")
-	}
 	if err != nil {
 		return control.Piped{}, err
 	}

@@ -71,7 +71,7 @@ func (rec *Recorder) CompareClocks(ctx context.Context, s *registry.Snapshot) {
 	if time.Now().Before(rec.clock.next) {
 		return
 	}
-	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(h client.Node) bool { return h.Name == rec.Records.Self() || h.Release < client.Release08 })
+	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(h client.Node) bool { return h.Name == rec.Records.Self() })
 	ahead := askAll(ctx, rec, others, "clock", func(t time.Time) time.Duration { return t.Sub(rec.clock.time()) })
 	if len(ahead) > 0 || len(others) == 0 {
 		rec.clock.set(time.Now().Round(0).Sub(rec.clock.time()), ahead)

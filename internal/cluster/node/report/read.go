@@ -45,7 +45,7 @@ func (rec *Recorder) Read(ctx context.Context, vms []client.VM, from, to time.Ti
 	}
 	// The servers are asked first. What they store and forget meanwhile is then in etcd.
 	own, _ := rec.Unstored(ctx)
-	servers := slices.DeleteFunc(rec.Records.PeersUp(rec.Records.Newest()), func(h client.Node) bool { return h.Release < client.Release08 })
+	servers := rec.Records.PeersUp(rec.Records.Newest())
 	unstored := append(askAll(ctx, rec, servers, "availability", func(all map[string]track) map[string]track { return all }), own)
 	var list []availability.Record
 	for _, v := range vms {

@@ -6,6 +6,7 @@
 package rollcall
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/fork"
@@ -174,6 +176,19 @@ func (c *Caller) ask(ctx context.Context, self split.Standing, to Server) (r spl
 		}
 	}
 	return r, true
+}
+
+// ReleaseOf asks a server of this cluster which release it runs.
+func (c *Caller) ReleaseOf(ctx context.Context, to client.Machine) (release.Number, error) {
+	var a answer
+	if err := c.keyring.Post(ctx, to, Route, call{Standing: c.own()}, &a); err != nil {
+		return 0, err
+	}
+	if a.Verdict != known {
+		return 0, errUnknown
+	}
+	const unnamed = 10 // the first release with a roll call did not name itself there
+	return cmp.Or(a.Standing.Release, unnamed), nil
 }
 
 // Answer serves Route.

@@ -20,7 +20,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 )
 
 // Reporter describes the VMs and the hosts, and publishes their changes to the event stream.
@@ -190,7 +189,7 @@ func obstacleOf(s *registry.Snapshot, v client.VM, plan cluster.Status) string {
 		parts = append(parts, "the backup on "+b.Host+" was dropped: "+b.Over)
 	}
 	for _, h := range s.Nodes {
-		if why := specs.Lacks(s, h.Name, v); why != "" {
+		if why := s.Alive[h.Name].Lacks[v.Name]; why != "" {
 			parts = append(parts, h.Name+" can't run it: "+why)
 		}
 	}

@@ -85,17 +85,12 @@ func (rp *Reporter) admit(ctx context.Context, s *registry.Snapshot, m *conditio
 	covered := current.Where(m.Covers)
 	plausibleID := len(covered) > 0 || len(m.Condition) <= longestReason
 	known = known && maySee(ctx, vm) && plausibleID
-	exact := slices.ContainsFunc(covered, func(c client.Condition) bool { return c.ID == m.Condition })
-	switch oldest, machines := s.OldestRelease(); {
-	case oldest < client.Release07, known && m.OfVM() && oldest < client.Release08:
-		return "", api.Refuse("%s runs a release that would ignore a mute: upgrade it first", machines[0])
+	switch {
 	case known && m.OfVM() && m.Until.IsZero():
 		return "", api.Refuse("a whole VM is muted only for a time, so that it can't be forgotten: add one, as in --for 2h")
 	case !known, len(covered) == 0 && m.Until.IsZero():
 		return "", client.Failure{Code: http.StatusNotFound, Reason: client.NoSuch("condition"),
 			Err: fmt.Errorf("there is no condition %.80q: copy its ID from tandem status, or give a time to mute a VM, or a condition of a VM or a host, in advance", m.Condition)}
-	case !exact && oldest < client.Release08:
-		return machines[0] + " runs a release that mutes only a condition with exactly this ID: upgrade it", nil
 	case len(covered) == 0:
 		return judge.MuteWarning(s, *m), nil
 	}

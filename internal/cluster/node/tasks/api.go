@@ -99,7 +99,7 @@ func (rn *Runner) Get(ctx context.Context, id string) (client.Task, error) {
 func (rn *Runner) withHostState(t client.Task) client.Task {
 	s := rn.records.Newest()
 	h, _ := s.Node(t.Host)
-	hostIsDown := t.Host != rn.records.Self() && !h.Witness && !s.Alive[t.Host].Tasks
+	hostIsDown := t.Host != rn.records.Self() && !h.Witness && !s.IsAlive(t.Host)
 	if !t.Over() && hostIsDown {
 		t.Doing, t.Progress, t.Left = "waiting for "+t.Host+", which is down", client.Progress{}, 0
 	}
@@ -156,15 +156,15 @@ func (rn *Runner) Cancel(ctx context.Context, id string) (client.Task, error) {
 	}
 }
 
-// CancelOf cancels a VM's task of a kind, and waits until it is undone. It reports false if there is none.
-func (rn *Runner) CancelOf(ctx context.Context, vm string, kind client.TaskKind) (found bool, err error) {
+// CancelOf cancels a VM's task of a kind, and waits until it is undone.
+func (rn *Runner) CancelOf(ctx context.Context, vm string, kind client.TaskKind) error {
 	_, s, err := rn.records.Load(ctx)
 	if err != nil {
-		return false, err
+		return err
 	}
 	running, found := s.TaskOf(vm, kind)
 	if !found {
-		return false, nil
+		return api.Failf(http.StatusConflict, "%s has no %s to cancel: tandem task list shows its tasks", vm, kind)
 	}
 	t, err := rn.Cancel(ctx, running.ID)
 	if err == nil {
@@ -173,5 +173,5 @@ func (rn *Runner) CancelOf(ctx context.Context, vm string, kind client.TaskKind)
 	if t.State == client.TaskDone {
 		err = api.Failf(http.StatusConflict, "%w: it is done", ErrTooLate)
 	}
-	return true, err
+	return err
 }

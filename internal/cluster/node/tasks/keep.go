@@ -60,7 +60,7 @@ func (rn *Runner) takeUp(s *registry.Snapshot, t registry.Task, now time.Time) (
 	case t.Host == self && expired:
 		why = cmp.Or(why, fmt.Errorf("the daemon on %s was stopped for too long, or too often: try again", self))
 	case t.Host == self:
-	case !s.Alive[self].Tasks, s.Alive[t.Host].Tasks:
+	case !s.IsAlive(self), s.IsAlive(t.Host):
 		return t, false
 	case portable && !expired && !mayBeAccepting:
 		t.Need = registry.Need{}

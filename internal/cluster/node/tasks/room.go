@@ -32,7 +32,7 @@ type Room struct {
 }
 
 // Reserve reserves space and memory for the task, instead of its earlier reservation. It fails if n.Host lacks them. The task's next
-// phase runs on that host, unless the host runs an older release, which knows neither reservations nor tasks.
+// phase runs on that host.
 func (r *Run) Reserve(ctx context.Context, n registry.Need) error {
 	rm := r.runner.Room
 	rm.claiming.Lock()
@@ -45,11 +45,9 @@ func (r *Run) Reserve(ctx context.Context, n registry.Need) error {
 	case err != nil, n.Host == "":
 	case n.Host == rm.records.Self():
 		err = rm.check(s, r.ID, n)
-	case !s.LacksTasks(n.Host):
+	default:
 		peer, _ := s.Node(n.Host)
 		err = rm.peers.AskPeer(ctx, peer, peers.PeerTime, "POST", "tasks/"+r.ID+"/room", n, nil)
-	default:
-		n = registry.Need{}
 	}
 	if err != nil {
 		return err

@@ -161,7 +161,7 @@ func (ct *Controller) recordsOf(s *registry.Snapshot) tiebreak.Records {
 	for _, v := range s.VMs {
 		cl := s.Claims[v.Name]
 		forbidsReservation := func(c registry.Copy) bool {
-			return c.Alive && (!c.Ties || c.State == control.Claiming && c.Token != cl.Owner)
+			return c.Alive && c.State == control.Claiming && c.Token != cl.Owner
 		}
 		r.VMs = append(r.VMs, tiebreak.VM{Name: v.Name, Claim: cl, FT: v.FT, OnOther: s.Copies[v.Name][other.Name].Alive, HolderOff: isOff(s, cl.Node),
 			Reservable: !slices.ContainsFunc(slices.Collect(maps.Values(s.Copies[v.Name])), forbidsReservation)})

@@ -5,7 +5,6 @@ package ties
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,14 +19,11 @@ import (
 	"tandem/internal/cluster/tiebreak"
 )
 
-// A request for a promise has its term in the query. Release 0.9 sends none and ignores it, and its answer is only the claims, by VM.
-
 // askTime is how long the other server may take to answer.
 const askTime = time.Second
 
-// promiseWithTerm is the answer to a request that has a term. Its keys are not valid names of VMs, so it can't be mistaken for
-// the answer of release 0.9.
-type promiseWithTerm struct {
+// promise is the answer to a request for a promise, which has its term in the query.
+type promise struct {
 	Term   tiebreak.Term             `json:"@term"`
 	Claims map[string]registry.Claim `json:"@claims"`
 }
@@ -47,16 +43,11 @@ func (ct *Controller) Promise(_ context.Context, query url.Values) (any, error) 
 		return nil, err
 	case !granted:
 		return nil, errOrdering
-	case len(query) == 0:
-		return p.Claims, nil
 	}
-	return promiseWithTerm(p), nil
+	return promise(p), nil
 }
 
 func parseTerm(query url.Values) (tiebreak.Term, error) {
-	if len(query) == 0 {
-		return tiebreak.OldTerm, nil
-	}
 	turn, badTurn := time.ParseDuration(query.Get("turn"))
 	promise, badPromise := time.ParseDuration(query.Get("promise"))
 	t := tiebreak.Term{Turn: tiebreak.Time(turn), Promise: tiebreak.Time(promise)}
@@ -90,29 +81,13 @@ func (ct *Controller) askPromise(ctx context.Context, other client.Node, t tiebr
 	if ct.peer == nil || ct.peerAt != other.Join {
 		ct.peer, ct.peerAt = ct.Peers.PeerClient(other, askTime), other.Join
 	}
-	var answer json.RawMessage
+	var answer promise
 	path := fmt.Sprintf("promise?turn=%dns&promise=%dns", t.Turn, t.Promise)
 	if err := ct.Peers.AskBy(ctx, ct.peer, other, "POST", path, nil, &answer); err != nil {
 		ct.hurry()
 		return tiebreak.Outcome{Failed: true, Silent: !isSignOfLife(err)}
 	}
-	p, err := parsePromise(answer, t)
-	return tiebreak.Outcome{Promise: p, Failed: err != nil}
-}
-
-func parsePromise(answer []byte, asked tiebreak.Term) (tiebreak.Promise, error) {
-	var p promiseWithTerm
-	switch err := json.Unmarshal(answer, &p); {
-	case err != nil:
-		return tiebreak.Promise{}, err
-	case p.Term == asked:
-		return tiebreak.Promise(p), nil
-	case p.Term != tiebreak.Term{}:
-		return tiebreak.Promise{}, errors.New("the other server has answered with another term")
-	}
-	old := tiebreak.Promise{Term: tiebreak.OldTerm}
-	err := json.Unmarshal(answer, &old.Claims)
-	return old, err
+	return tiebreak.Outcome{Promise: tiebreak.Promise(answer), Failed: answer.Term != t}
 }
 
 // isSignOfLife reports whether a request has failed in a way that needs a running kernel at the other end.

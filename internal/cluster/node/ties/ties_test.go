@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -39,26 +40,22 @@ func newController(t *testing.T, name string) *Controller {
 	return NewController(Parts{Forks: plainForks{}, Local: lh, Records: rc, Table: processes.NewTable(lh, rc, nil, nil), Health: health.NewMonitor(lh, rc)})
 }
 
-// A daemon of release 0.9 has left the holds, asks without a term, and answers without one. All formats are as it knows them.
-func TestBesideRelease09(t *testing.T) {
+// A promise is stored before it is answered, and both have the formats of release 0.10. A request without a term is refused.
+func TestPromiseFormats(t *testing.T) {
 	const claim = `{"epoch":3,"owner":"p","disk":3,"node":"a","reserved":true}`
 	k := newController(t, "a")
 	path := filepath.Join(k.Local.Run, heldFile)
 	if err := errors.Join(os.WriteFile(path, []byte(`{"db": {"claim": `+claim+`, "promised": false}}`), 0o600), k.Load()); err != nil {
 		t.Fatal(err)
 	}
-	answer, err := k.Promise(t.Context(), nil)
-	old, _ := json.Marshal(answer)
-	if left, _ := os.ReadFile(path); err != nil || string(old) != `{"db":`+claim+`}` || string(left) != `{"db":{"claim":`+claim+`,"promised":true}}` {
-		t.Errorf("it answers %s, %v, and leaves %s", old, err, left)
+	if _, err := k.Promise(t.Context(), nil); err == nil {
+		t.Error("a promise without a term was granted")
 	}
-	asked := tiebreak.Term{Turn: 9 * tiebreak.Second, Promise: 70 * tiebreak.Second}
-	answer, _ = k.Promise(t.Context(), url.Values{"turn": {"9s"}, "promise": {"70s"}})
-	current, _ := json.Marshal(answer)
-	for text, want := range map[string]tiebreak.Term{string(old): tiebreak.OldTerm, string(current): asked} {
-		if p, err := parsePromise([]byte(text), asked); err != nil || p.Term != want || len(p.Claims) != 1 || p.Claims["db"].Epoch != 3 {
-			t.Errorf("%s is read as %+v, %v", text, p, err)
-		}
+	answer, err := k.Promise(t.Context(), url.Values{"turn": {"9s"}, "promise": {"70s"}})
+	text, _ := json.Marshal(answer)
+	const want = `{"@term":{"turn_ns":9000000000,"promise_ns":70000000000},"@claims":{"db":` + claim + `}}`
+	if left, _ := os.ReadFile(path); err != nil || string(text) != want || !strings.HasPrefix(string(left), `{"db":{"claim":`+claim+`,"promised":true`) {
+		t.Errorf("it answers %s, %v, and leaves %s", text, err, left)
 	}
 }
 

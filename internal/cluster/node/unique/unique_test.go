@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/etcd/etcdtest"
 	"tandem/internal/cluster/node/unique"
@@ -41,7 +42,7 @@ func connect(name, network string) write {
 
 func join(name, address string) write {
 	return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
-		return c.SaveNode(ctx, s, client.Node{Name: name, Address: address, Join: address + ":7370", Release: client.CurrentRelease})
+		return c.SaveNode(ctx, s, client.Node{Name: name, Address: address, Join: address + ":7370", Release: client.Release(release.Current)})
 	}
 }
 

@@ -30,20 +30,18 @@ func (cr *Creator) prepareBoot(ctx context.Context, q *client.CreateRequest) (wa
 		return nil, err
 	}
 	findings := cr.finder.Survey(ctx, s, ask)
-	warnings, err = bootfiles.JudgeCards(ask, findings)
+	warnings, err = bootfiles.JudgeCards(findings)
 	if warnings, err = warnIfStartsLater(*q, warnings, err); err != nil {
 		return nil, err
 	}
-	older := bootfiles.OlderHosts(findings)
 	needsPins := image.IsFirmwareKind(q.Spec.Firmware) || q.Spec.CDROM != ""
-	mayStayUnpinned := !needsPins && (len(older) > 0 || startsLater(*q))
+	mayStayUnpinned := !needsPins && startsLater(*q)
 	switch err := bootfiles.Pin(&q.Spec, findings, cr.records.Self()); {
 	case errors.As(err, new(bootfiles.NotFoundError)) && mayStayUnpinned:
 		return append(warnings, fmt.Sprintf("%v; until you run 'tandem image pin %s', each host boots its own files of that name", err, q.Name)), nil
 	case err != nil:
 		return nil, api.Refuse("%w", err)
 	}
-	warnings = append(warnings, bootfiles.WarnOfOlderHosts(q.Name, q.Spec, older)...)
 	more, err := adoptHardware(q, findings)
 	if err != nil {
 		return nil, err
@@ -104,7 +102,7 @@ func adoptHardware(q *client.CreateRequest, findings []bootfiles.Finding) (warni
 	if err := specs.CheckNew(*q); err != nil {
 		return nil, api.Refuse("with the hardware of the image %s: %w", s.Image, err)
 	}
-	_, err = bootfiles.JudgeCards(bootfiles.BootRequestOf(*s), findings)
+	_, err = bootfiles.JudgeCards(findings)
 	_, err = warnIfStartsLater(*q, nil, err) // prepareBoot has the warnings
 	return warnings, err
 }

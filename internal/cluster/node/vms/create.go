@@ -99,8 +99,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 	if err := specs.CheckCards(s, v); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(observe.CheckBackups(s, v.Spec), checkRelease(s, v.Spec, client.Spec{}),
-		checkChangedArchive(ctx, s, v.Spec, client.Spec{}), checkChangedProtection(ctx, s, v.Spec, client.Spec{})); err != nil {
+	if err := cmp.Or(checkChangedArchive(ctx, s, v.Spec, client.Spec{}), checkChangedProtection(ctx, v.Spec, client.Spec{})); err != nil {
 		return nil, err
 	}
 	if warnings, err = warnIfStartsLater(q, warnings, cr.checkNewSize(s, v)); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/disks"
@@ -32,7 +33,7 @@ func (cr *Creator) CheckRebuild(ctx context.Context, s *registry.Snapshot, r Reb
 	if err != nil || plan == nil || !plan.start {
 		return err
 	}
-	need, self := plan.vm.Spec.Memory+observe.PolicyOf(s).Overhead, cr.records.Self()
+	need, self := plan.vm.Spec.Memory+cluster.DefaultPolicy().Overhead, cr.records.Self()
 	if _, heard := s.Alive[self]; heard && observe.RoomOn(s, self) < need {
 		return api.Failf(http.StatusConflict, "%s needs %d MiB of memory, and the VMs on %s leave %d MiB: ask another host, offer more with tandem node --memory, or add --start=false", plan.vm.Name, need>>20, self, observe.RoomOn(s, self)>>20)
 	}

@@ -46,7 +46,7 @@ func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (cl
 	if v.Spec.Arch != was.Arch && (was.Arch != "" || was.Pins != nil) {
 		return client.VM{}, api.Refuse("%s is a guest for %s, and these files are for %s: choose an image for the same processor", v.Name, cmp.Or(was.Arch, "riscv64"), cmp.Or(v.Spec.Arch, "riscv64"))
 	}
-	warnings := bootfiles.WarnOfOlderHosts(v.Name, v.Spec, bootfiles.OlderHosts(findings))
+	var warnings []string
 	if old := cmp.Or(was.Pins, &client.Pins{}).Seed; old != v.Spec.Pins.Seed && (observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary)) {
 		v.Spec.Pins.Seed = old // a new backup must have the devices of the running machine
 		warnings = append(warnings, "the image's cloud-init seed differs, and a running VM keeps its devices: to change the seed too, stop "+v.Name+" and pin it again")

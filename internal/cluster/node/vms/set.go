@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -66,9 +65,6 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := vmspec.Apply(q.Settings, &v.Spec, off); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
-	if why := observe.WhyFixedTimers(s, v.Name); !off && why != "" && vmspec.TimersOf(v.Spec) != vmspec.TimersOf(was) {
-		return api.Refuse("--failover-time can't change while %s runs, because %s, or stop the VM first", v.Name, why)
-	}
 	if q.Settings["labels"] != nil {
 		v.Spec.Labels = append(v.Spec.OperatorLabels(), was.OwnLabels()...)
 	}
@@ -78,10 +74,7 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := specs.CheckNew(client.CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
-	if err := observe.CheckBackups(s, v.Spec); err != nil && v.Spec.Backups != was.Backups {
-		return err
-	}
-	if err := cmp.Or(checkRelease(s, v.Spec, was), checkChangedArchive(ctx, s, v.Spec, was), checkChangedProtection(ctx, s, v.Spec, was)); err != nil {
+	if err := cmp.Or(checkChangedArchive(ctx, s, v.Spec, was), checkChangedProtection(ctx, v.Spec, was)); err != nil {
 		return err
 	}
 	if err := ed.setDisc(ctx, s, v, was); err != nil {
@@ -106,15 +99,6 @@ func (ed *Editor) askGuest(ctx context.Context, s *registry.Snapshot, v client.V
 	}
 }
 
-// checkRelease refuses a setting that some machine of the cluster would drop from the record, or ignore.
-func checkRelease(s *registry.Snapshot, now, was client.Spec) error {
-	oldest, machines := s.OldestRelease()
-	if t, newer := vmspec.Newer(now, was, oldest); newer {
-		return api.Refuse("--%s needs release %v on all machines: upgrade %s first", t.Flag, t.Release, strings.Join(machines, " and "))
-	}
-	return nil
-}
-
 // checkChangedArchive checks the archive that a VM gets, and who changes it.
 func checkChangedArchive(ctx context.Context, s *registry.Snapshot, now, was client.Spec) error {
 	settings := vmspec.ArchivingOf(now)
@@ -124,23 +108,13 @@ func checkChangedArchive(ctx context.Context, s *registry.Snapshot, now, was cli
 	if _, exists := s.Archives[settings.Name]; !exists && settings.Name != "" {
 		return api.Refuse("--archive %.80s: there is no such archive; add it with tandem archive add, or choose none", settings.Name)
 	}
-	for _, host := range slices.Sorted(maps.Keys(s.Alive)) { // An older daemon would drop the setting from the VM's record.
-		if !s.Alive[host].CanArchive && settings.Name != "" {
-			return api.Refuse("--archive: %s runs a release without archives: upgrade it first", host)
-		}
-	}
 	return api.Need(ctx, client.Admin) // a shorter retention deletes history
 }
 
-// checkChangedProtection checks who changes a VM's deletion protection, and that all servers honour it.
-func checkChangedProtection(ctx context.Context, s *registry.Snapshot, now, was client.Spec) error {
+// checkChangedProtection checks who changes a VM's deletion protection.
+func checkChangedProtection(ctx context.Context, now, was client.Spec) error {
 	if now.DeletionProtection == was.DeletionProtection {
 		return nil
-	}
-	for _, h := range s.Nodes {
-		if now.DeletionProtection && s.LacksTasks(h.Name) {
-			return api.Refuse("--deletion-protection: %s runs a release that would ignore it: upgrade it first", h.Name)
-		}
 	}
 	return api.Need(ctx, client.Admin)
 }

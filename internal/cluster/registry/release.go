@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package registry
+
+import (
+	"cmp"
+
+	"tandem/client"
+	"tandem/internal/base/release"
+)
+
+// RunningRelease returns the release of a machine that is up. a is its heartbeat, or empty for a witness.
+func RunningRelease(h client.Node, a Alive) release.Number {
+	return cmp.Or(a.Release, release.Number(h.Release))
+}
+
+// AwaitingUpgrade returns the machines that have not been seen with a supported release yet. One that is off counts too, because it
+// may return with the program that it had. Whatever such a program would misunderstand waits until there are none.
+func (s *Snapshot) AwaitingUpgrade() (machines []string) {
+	for _, h := range s.Nodes {
+		if release.Number(h.Release) < release.Oldest {
+			machines = append(machines, h.Name)
+		}
+	}
+	return machines
+}
