@@ -45,7 +45,7 @@ var ofDisks = []mutant{
 	{"disks: a write does not wait for its intent", "internal/services/filedisk/intents.go",
 		"ready := t.isNoted(r)", "ready := true", "./internal/services/filedisk", "TestIntents", ""},
 	{"disks: a copy that was rolled back keeps a pairing", "internal/core/replica/tracked.go",
-		"t.ripe > t.settled && backups != nil {", "t.ripe > t.settled && backups == nil {", "./internal/core/replica", "TestRolledBackCopy", ""},
+		"t.durable; t.ripe > t.settled {", "t.durable; t.ripe > t.settled && backups == nil {", "./internal/core/replica", "TestRolledBackCopy", ""},
 	{"disks: a primary leaves the VM to a backup whose disk is full too", "internal/core/replica/damage.go",
 		"ft.Protected && r.ft.Status().Backup.Disk >= d.output:", "ft.Protected:", "./internal/core/replica", "TestBothDisksFill", ""},
 	{"disks: a copy is compared through pages that were never written back", "internal/services/filedisk/file.go",

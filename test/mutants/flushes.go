@@ -18,8 +18,6 @@ var ofFlushes = []mutant{
 		"	default:\n		return false\n", "", "./test/sim/vopr", "TestSeeds", "-seeds 300"},
 	{"flushes: a winner repeats outputs that another backup has not flushed", "internal/core/replica/followers.go",
 		"		r.ft.Defer(last)\n", "", "./internal/core/replica", "TestInheritedFlush", ""},
-	{"flushes: they are deferred although a backup is of an older release", "internal/core/replica/flushes.go",
-		"(l == nil || !l.defers)", "l == nil", "./internal/core/replica", "TestFlushesNotDeferred", ""},
 	{"flushes: the screen does not wait for them", "internal/core/replica/screen.go",
 		"r.ft.Durable()", "r.ft.Logged()", "./internal/core/replica", "TestScreenWaitsForFlush", ""},
 	{"flushes: the guest outruns a slower disk", "internal/core/ft/deferred.go",

@@ -43,7 +43,7 @@ var ofSeveral = []mutant{
 	{"handover: outputs that have left are sent again", "internal/core/ft/follower.go",
 		"if p.out.count > 0 { // or", "if p.out.count < 0 { // or", "./internal/core/ft", "TestScenarios", ""},
 	{"handover: no frame is passed on", "internal/core/replica/relay.go",
-		"&& l.relays &&", "&& !l.relays &&", "./internal/core/replica", "TestHandoverLosesNoFrame", ""},
+		"l.follower) && slices", "l.follower) && false && slices", "./internal/core/replica", "TestHandoverLosesNoFrame", ""},
 	{"handover: a frame that both hosts receive arrives twice", "internal/core/replica/inflow.go",
 		"return t.lead*way >= 0", "return true", "./internal/core/replica", "TestHandoverLosesNoFrame", ""},
 	{"handover: the old host leaves before the new one has announced", "internal/core/replica/relay.go",

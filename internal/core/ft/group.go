@@ -22,15 +22,9 @@ const (
 // That backup may notice the old primary's loss later, and must then ask the arbiter and connect.
 const rejoinTimes = 2
 
-// Peer is what a follower has said about itself when it connected. The zero value is a backup of a
-// release that knows only pairs.
+// Peer is what a follower has said about itself when it connected.
 type Peer struct {
 	Member
-	Groups     bool // it understands Members, Stable and Takeover
-	Checksums  bool // it understands the packets that verify and repair a replicated disk, and that settle its changes
-	Stations   bool // it understands the packet that lists the guest's addresses
-	Defers     bool // it knows of deferred flushes, and understands the packets that flush a disk and mark a base
-	Relays     bool // it takes the frames that a primary passes on after a handover
 	Reuses     bool // it has the memory of an earlier copy, and can compare that with the clone
 	Additional bool // it may join beside other backups
 	Passive    bool // it is never activated
@@ -68,11 +62,7 @@ func (p *Primary) Admits(who Peer) error {
 // Room reports why there can be no additional backup.
 func (p *Primary) Room() error {
 	for _, f := range p.followers {
-		switch {
-		case f.who.Passive:
-		case !f.who.Groups:
-			return errors.New("the VM's backup runs a release of tandem that supports only one backup: upgrade and replace that backup first")
-		case !f.who.joins():
+		if !f.who.Passive && !f.who.joins() {
 			return errors.New("the VM's backup has no address at which another backup could reach it: replace it by one that is started with --listen")
 		}
 	}
@@ -82,7 +72,7 @@ func (p *Primary) Room() error {
 	return nil
 }
 
-func (who Peer) joins() bool { return who.Groups && who.Name != "" && who.Address != "" }
+func (who Peer) joins() bool { return who.Name != "" && who.Address != "" }
 
 // Followers returns the backups and passive followers, oldest first. The slice is never changed.
 func (p *Primary) Followers() []*Follower { return p.followers }
@@ -242,7 +232,7 @@ func (p *Primary) inherit(now Time, former string, members []Member, rest []even
 	}
 	p.log.flush(now)
 	for _, m := range members {
-		f := p.add(now, Peer{Member: m, Groups: true}, uint64(p.owned))
+		f := p.add(now, Peer{Member: m}, uint64(p.owned))
 		f.takeover = &Takeover{Epoch: f.epoch, Session: f.session, Primary: p.cfg.Name, Former: former, From: from, To: p.seq}
 		f.begun, f.ready, f.holding, f.opened, f.told.ever = true, true, true, true, true
 		f.log, f.life.broken = start, true

@@ -155,7 +155,7 @@ func TestPassiveFallsBehind(t *testing.T) {
 // A peer that can't join is told why, or to come again.
 func TestAdmits(t *testing.T) {
 	w, copies := trio(t)
-	a, d := copies[0], Peer{Member: Member{"D", "D"}, Groups: true, Additional: true}
+	a, d := copies[0], Peer{Member: Member{"D", "D"}, Additional: true}
 	refused := func(p *Primary, who Peer, want string) {
 		t.Helper()
 		if err := p.Admits(who); err == nil || errors.Is(err, ErrState) != (want == "") || !strings.Contains(err.Error(), want) {
@@ -164,13 +164,13 @@ func TestAdmits(t *testing.T) {
 	}
 	refused(a.p, Peer{}, "")
 	refused(a.p, copies[1].who(), "its own --owner")
-	refused(a.p, Peer{Member: Member{Name: "D"}, Groups: true, Additional: true}, "--listen")
+	refused(a.p, Peer{Member: Member{Name: "D"}, Additional: true}, "--listen")
 	w.attach(a, "E", 7, 0, Millisecond)
 	refused(a.p, d, "")
 	w.advance(40*Millisecond, nil)
 	refused(a.p, d, "already has 3 backups")
-	_, old, _ := pair(t)
-	refused(old.p, d, "only one backup")
+	_, unreachable, _ := pair(t)
+	refused(unreachable.p, d, "backup has no address")
 }
 
 // A backup refuses a new primary whose log may differ from what it has executed.

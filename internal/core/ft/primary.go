@@ -145,13 +145,7 @@ func (p *Primary) control(now Time, e event.Entry, c event.Control) {
 	if c.Op == event.PowerOff {
 		p.out.push(Output{ID: p.out.last, Mark: e.Seq, Exit: true})
 	}
-	to := p.addressee(e.Seq, c)
-	for _, f := range p.followers {
-		if f != to && personal(c.Op) && !f.who.Groups { // it was meant for a backup that is gone, and this one would not understand the other form
-			f.lost(now, "an entry for an earlier backup was recorded late")
-		}
-	}
-	p.write(now, e, to)
+	p.write(now, e, p.addressee(e.Seq, c))
 }
 
 // addressee finds the backup for which a personal entry was recorded, if it is still there.

@@ -311,15 +311,15 @@ func TestLateActivation(t *testing.T) {
 	w.attach(a, "B", 7, 0, Second)
 	w.advance(10*Millisecond, nil)
 	a.record(event.Control{Op: event.Activate, Arg: 2}, true)
+	var sent []event.Entry
 	for _, action := range a.p.Actions() {
 		if s, ok := action.(*Send); ok {
-			if _, ok := s.Message.(Entries); ok {
-				t.Errorf("sent %s", text(s.Message))
-			}
+			m, _ := s.Message.(Entries)
+			sent = append(sent, m.Entries...)
 		}
 	}
-	if a.p.State() != Solo {
-		t.Errorf("the primary is %v", a.p.State())
+	if len(sent) != 1 || sent[0].Input != Bystander || a.p.State() != Syncing {
+		t.Errorf("the primary is %v, and has sent %+v", a.p.State(), sent)
 	}
 }
 

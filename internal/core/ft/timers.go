@@ -5,7 +5,7 @@ package ft
 import "errors"
 
 // Timers are the times of a pair that can change while it runs (rule 18). As a Message, they tell a backup to use them,
-// and the backup sends them back once it does. Only a backup of release 0.9 or later understands that.
+// and the backup sends them back once it does.
 //
 //	primary                                             backup
 //	the shorter lease and heartbeats,   ── Timers ──►

@@ -222,7 +222,7 @@ func (r *proc) who() Peer {
 	if !r.w.groups {
 		return Peer{}
 	}
-	return Peer{Member: Member{r.name, r.name}, Groups: true, Additional: true, Passive: r.passive()}
+	return Peer{Member: Member{r.name, r.name}, Additional: true, Passive: r.passive()}
 }
 
 // start makes the first primary.

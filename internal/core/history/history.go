@@ -43,7 +43,7 @@ const (
 	Named                   // the base is stored, and Data is its Names
 )
 
-// TakesUnreadable is set in the At of Follow by a daemon that understands Unreadable.
+// TakesUnreadable is set in the At of Follow for a copy of release 0.10, which sends Unreadable only then.
 const TakesUnreadable = 1
 
 // The messages of a replica. All but Entries repeat the Base of the request.

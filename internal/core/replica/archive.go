@@ -33,7 +33,6 @@ type archiver struct {
 	base     base
 	mark     baseMark
 
-	salvages   bool // the daemon takes blocks with unreadable sectors
 	pieces     []piece
 	unreadable []Place // sectors that were, at some time
 }
@@ -52,7 +51,7 @@ func (r *Replica) pollArchive() {
 		case !ok:
 			return
 		case m.Kind == history.Follow && a == nil:
-			r.archiver = &archiver{Replica: r, ran: r.stats.Ran, salvages: m.At&history.TakesUnreadable != 0}
+			r.archiver = &archiver{Replica: r, ran: r.stats.Ran}
 		case a == nil:
 		case m.Kind == history.Stop:
 			a.giveUpBase("")
@@ -68,7 +67,7 @@ func (a *archiver) obey(m history.Message) {
 	case m.Kind == history.Cancel:
 		a.giveUpBase("")
 	case m.Kind == history.Follow:
-		if a.salvages = m.At&history.TakesUnreadable != 0; a.log != nil {
+		if a.log != nil {
 			a.log.Resend()
 		}
 	case m.Kind == history.Changes && leads:

@@ -23,8 +23,8 @@ type daemon struct {
 	written  history.Extents   // by the log
 }
 
-func (p *pair) archived(c *copyOf, flags uint64) *daemon {
-	d := &daemon{p: p, c: c, requests: []history.Message{{Kind: history.Follow, At: flags}}}
+func (p *pair) archived(c *copyOf) *daemon {
+	d := &daemon{p: p, c: c, requests: []history.Message{{Kind: history.Follow}}}
 	c.SetArchive(d)
 	return d
 }
@@ -74,7 +74,7 @@ func (d *daemon) take(attempt uint32, blocks ...history.Extent) {
 // that takes over lists what the guest has written since.
 func TestCopiesRememberBase(t *testing.T) {
 	eachSeed(t, managedDisks(t), func(p *pair) {
-		first, second := p.archived(p.a, 0), p.archived(p.b, 0)
+		first, second := p.archived(p.a), p.archived(p.b)
 		p.protected()
 		p.progress(3)
 		p.b.site.Own.Down = true
@@ -97,43 +97,35 @@ func TestCopiesRememberBase(t *testing.T) {
 }
 
 // A base gets all of a disk but the sector that can't be read. If that is found among its last reads, only this attempt
-// fails. A daemon that could not fill the sector in gets the failure each time.
+// fails.
 func TestBaseAroundUnreadableSector(t *testing.T) {
 	const bad = 1<<20 + 3*512
 	blocks := history.ExtentOf(machinetest.DiskSlot, 1<<20, 1<<20)
-	for _, flags := range []uint64{0, history.TakesUnreadable} {
-		eachSeed(t, managedDisks(t), func(p *pair) {
-			p.b.p.Kill()
-			own, d := p.a.site.Own, p.archived(p.a, flags)
-			p.progress(3)
-			p.w.Chance().Fill(own.Bytes[1<<20:])
-			copy(own.Sums, checksum.Compute(own.Bytes))
-			own.Rot(bad)
-			if d.take(1, blocks); !slices.ContainsFunc(d.answers, func(m history.Message) bool { return m.Kind == history.Failed }) {
-				p.t.Fatal("the first attempt has not failed, although a part of it was read later")
-			}
-			d.take(2, blocks)
-			i := slices.IndexFunc(d.answers, func(m history.Message) bool { return m.Kind == history.Unreadable || m.Kind == history.Failed })
-			if flags == 0 {
-				if d.answers[i].Kind != history.Failed {
-					p.t.Error("an older daemon got zeros for a sector")
-				}
-				return
-			}
-			want := bytes.Clone(own.Bytes[1<<20:])
-			clear(want[bad-1<<20:][:512])
-			if d.answers[i].Kind != history.Unreadable || d.answers[i].At != bad || !bytes.Equal(d.answers[i+1].Data, want) {
-				p.t.Errorf("the second attempt has an answer of kind %d at %d, or other data", d.answers[i].Kind, d.answers[i].At)
-			}
-		}, managed)
-	}
+	eachSeed(t, managedDisks(t), func(p *pair) {
+		p.b.p.Kill()
+		own, d := p.a.site.Own, p.archived(p.a)
+		p.progress(3)
+		p.w.Chance().Fill(own.Bytes[1<<20:])
+		copy(own.Sums, checksum.Compute(own.Bytes))
+		own.Rot(bad)
+		if d.take(1, blocks); !slices.ContainsFunc(d.answers, func(m history.Message) bool { return m.Kind == history.Failed }) {
+			p.t.Fatal("the first attempt has not failed, although a part of it was read later")
+		}
+		d.take(2, blocks)
+		i := slices.IndexFunc(d.answers, func(m history.Message) bool { return m.Kind == history.Unreadable || m.Kind == history.Failed })
+		want := bytes.Clone(own.Bytes[1<<20:])
+		clear(want[bad-1<<20:][:512])
+		if d.answers[i].Kind != history.Unreadable || d.answers[i].At != bad || !bytes.Equal(d.answers[i+1].Data, want) {
+			p.t.Errorf("the second attempt has an answer of kind %d at %d, or other data", d.answers[i].Kind, d.answers[i].At)
+		}
+	}, managed)
 }
 
 // The log lists a block that a verification has changed on the primary, so the next base reads it.
 func TestRepairReachesArchive(t *testing.T) {
 	eachSeed(t, managedDisks(t), func(p *pair) {
 		p.withData()
-		d := p.archived(p.a, 0)
+		d := p.archived(p.a)
 		p.protected()
 		p.a.site.Own.Rot(farAway)
 		p.verify(p.a, "")

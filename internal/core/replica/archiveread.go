@@ -98,7 +98,7 @@ func (a *archiver) pieceFailed(p piece) {
 	switch {
 	case p.length == sectorSize && slices.Contains(a.unreadable, at):
 		r.missing = append(r.missing, at.Offset)
-	case !a.salvages || len(a.unreadable) >= maxUnreadable || a.devices.Disks[at.Slot] == nil:
+	case len(a.unreadable) >= maxUnreadable || a.devices.Disks[at.Slot] == nil:
 		r.failure = failure
 	case p.length == sectorSize:
 		r.missing, a.unreadable = append(r.missing, at.Offset), append(a.unreadable, at)

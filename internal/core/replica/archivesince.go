@@ -37,7 +37,7 @@ func (a *archiver) markBase(p *primary) {
 	a.mark = baseMark{id: p.session(), attempt: a.base.request.Base, output: a.m.LastOutput()}
 	if len(p.gate.parked) == 0 && len(p.failures.broken) == 0 { // otherwise a backup may have done a write that the base lacks
 		a.mark.backups = slices.DeleteFunc(slices.Clone(p.ft.Followers()), func(f *ft.Follower) bool {
-			return f.State() != ft.Protected || a.lineOf(f) == nil || !a.lineOf(f).defers
+			return f.State() != ft.Protected || a.lineOf(f) == nil
 		})
 	}
 	for slot := range event.DeviceID(event.MaxSlots) {

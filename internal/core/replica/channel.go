@@ -41,15 +41,11 @@ var codec = ft.Codec{Append: replay.AppendBatch, Read: replay.ReadBatch}
 type line struct {
 	world.Channel
 	key       *ft.Key
-	checksums bool         // ft.Peer.Checksums of whoever has connected
-	defers    bool         // and its ft.Peer.Defers
-	relays    bool         // and its ft.Peer.Relays
 	follower  *ft.Follower // of a primary; nil while the line has none
 	announced bool         // the peer has taken over, and has told the LAN (relay.go)
 
-	stations bool    // ft.Peer.Stations
-	shared   uint64  // the announcer's version that it was told
-	shareAt  ft.Time // before which it is not told again
+	shared  uint64  // the announcer's version that it was told
+	shareAt ft.Time // before which it is not told again
 }
 
 // lineOf returns the line that an action of the protocol means, nil if that follower has none.
@@ -122,8 +118,7 @@ func (r *Replica) arrived(l *line, ev world.ChannelEvent) (cloned bool) {
 	case world.Joined:
 		r.lines = append(r.lines, &line{Channel: ev.Channel})
 	case world.Connected:
-		l.key, l.checksums, l.defers = ft.NewKey(l.Key()), ev.Peer.Checksums, ev.Peer.Defers
-		l.stations, l.relays, l.shared = ev.Peer.Stations, ev.Peer.Relays, 0
+		l.key, l.shared = ft.NewKey(l.Key()), 0
 		r.role.connected(l, ev.Peer)
 	case world.Packet:
 		r.packet(l, ev.Data)

@@ -29,13 +29,9 @@ type flush struct {
 // hurryAfterFlush is how long the backup is kept close behind after a flush of both disks.
 const hurryAfterFlush = 30 * ft.Millisecond
 
-// defers reports whether flushes are deferred. All backups must know of that, because one that takes over has to make
-// its outputs wait for the others.
+// defers reports whether flushes are deferred. They are not while a backup has no line, as after a takeover.
 func (r *primary) defers() bool {
-	return !r.cfg.FlushesWait && !slices.ContainsFunc(r.ft.Followers(), func(f *ft.Follower) bool {
-		l := r.lineOf(f)
-		return !f.Peer().Passive && (l == nil || !l.defers)
-	})
+	return !r.cfg.FlushesWait && !slices.ContainsFunc(r.ft.Followers(), func(f *ft.Follower) bool { return !f.Peer().Passive && r.lineOf(f) == nil })
 }
 
 // overtakes sees a request as it is emitted, and reports whether it is a flush that begins before the backups know of it.

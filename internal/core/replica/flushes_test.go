@@ -56,28 +56,16 @@ func TestDeferredFlush(t *testing.T) {
 	}, impatient)
 }
 
-// With flush=wait the guest waits itself. So it does if one of the backups is of a release that would not make
-// its outputs wait after a takeover.
+// With flush=wait the guest waits itself.
 func TestFlushesNotDeferred(t *testing.T) {
-	never := func(p *pair) {
+	eachSeed(t, managedDisks(t), func(p *pair) {
+		p.protected()
+		p.b.site.Own.Delay, p.b.site.Own.Prompt = [2]world.Time{2 * ms, 3 * ms}, 0
 		if p.w.RunUntil(200*ms, func() bool { return p.a.Status().Deferred > 0 }) {
 			p.t.Fatal("a flush is deferred")
 		}
 		p.progress(3)
-	}
-	slow := func(c *copyOf) { c.site.Own.Delay, c.site.Own.Prompt = [2]world.Time{2 * ms, 3 * ms}, 0 }
-	eachSeed(t, managedDisks(t), func(p *pair) {
-		p.protected()
-		slow(p.b)
-		never(p)
 	}, managed, func(p *pair) { p.waits = true })
-	eachSeed(t, managedDisks(t), func(p *pair) {
-		p.link.End(1).Self.Defers = false
-		p.protected()
-		slow(p.additional("c"))
-		p.await("two backups", 5*sim.Second, func() bool { return p.a.protectedBy() == 2 })
-		never(p)
-	}, managed)
 }
 
 // The winner of a takeover repeats outputs whose flushes another backup has not done. They wait for that backup,

@@ -26,7 +26,7 @@ func (p *pair) third() *copyOf {
 }
 
 func (p *pair) introduce(e *sim.End, c *copyOf) {
-	e.Self = world.Peer{Member: ft.Member{Name: c.p.Name, Address: c.p.Name}, Groups: true, Checksums: true, Stations: true, Defers: true, Relays: p.relays, Additional: c != p.b}
+	e.Self = world.Peer{Member: ft.Member{Name: c.p.Name, Address: c.p.Name}, Additional: c != p.b}
 }
 
 // additional starts a backup beside those that the first primary has.

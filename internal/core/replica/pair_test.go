@@ -76,7 +76,6 @@ type pair struct {
 	own     bool    // each copy has a disk of its own
 	managed bool    // which a cluster manages
 	mixed   bool    // the VM has a shared disk too
-	relays  bool    // its backups take frames after a handover
 	waits   bool    // the guest's flushes do, for the backups
 	maxLag  ft.Time // of a backup, if it is not the default
 	hang    ft.Time // the HangTimeout, likewise

@@ -96,10 +96,6 @@ func (r *leader) readyBackups() (backups []*ft.Follower, ready bool) {
 	return backups, !slices.ContainsFunc(backups, func(f *ft.Follower) bool { return f.State() != ft.Protected || r.lineOf(f) == nil })
 }
 
-func (r *leader) allKnowChecksums(ready []*ft.Follower) bool {
-	return !slices.ContainsFunc(ready, func(f *ft.Follower) bool { return !r.lineOf(f).checksums })
-}
-
 // sharePairing gives the disks of all copies a new pairing.
 func (r *pairer) sharePairing(backups []*ft.Follower) {
 	r.pairing.due, r.pairing.since = false, r.turnTime()

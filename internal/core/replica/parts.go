@@ -83,7 +83,6 @@ type pairerNeeds interface {
 	session() uint64
 	lineOf(*ft.Follower) *line
 	readyBackups() (backups []*ft.Follower, ready bool)
-	allKnowChecksums([]*ft.Follower) bool
 }
 
 type verifierNeeds interface {

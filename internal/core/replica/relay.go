@@ -53,7 +53,7 @@ func (r *Replica) hangup(l *line) {
 	keepsNothing := func(n world.Network) bool { return n != nil && n.Mark() == 0 }
 	switch p, leads := r.role.(*primary); {
 	case l == r.inflow.line:
-	case leads && p.ft.Leaving() && p.ft.State() == ft.Halted && slices.Contains(p.op.whom, l.follower) && l.relays && slices.ContainsFunc(r.devices.Networks[:], keepsNothing):
+	case leads && p.ft.Leaving() && p.ft.State() == ft.Halted && slices.Contains(p.op.whom, l.follower) && slices.ContainsFunc(r.devices.Networks[:], keepsNothing):
 		r.outflow = &outflow{line: l, quietAt: r.now + relayQuiet, end: r.now + relayLongest}
 	default:
 		l.Hangup()

@@ -20,7 +20,6 @@ func TestHandoverLosesNoFrame(t *testing.T) {
 	}
 	for _, dies := range []bool{false, true} {
 		eachSeed(t, machinetest.Config(t, 1), func(p *pair) {
-			p.link.End(1).Self.Relays = true
 			p.sinks[p.b] = func(e event.Entry) { p.log = append(p.log, e) }
 			p.vm.LAN.Answer = func([]byte) []byte { return nil }
 			p.protected()
@@ -82,7 +81,7 @@ func TestTwoHandoversLoseNoFrame(t *testing.T) {
 		p.goesOn(c)
 		p.w.Run(sim.Second / 2)
 		p.gotAll(owed)
-	}, func(p *pair) { p.relays, p.sinks = true, map[*copyOf]func(event.Entry){} })
+	}, func(p *pair) { p.sinks = map[*copyOf]func(event.Entry){} })
 }
 
 // gotAll checks that the log has each frame as often as it was sent.

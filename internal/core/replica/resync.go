@@ -61,14 +61,12 @@ const (
 
 	resyncPairing = 7 // to each protected backup: slot, pairing, epoch
 
-	// Only between copies that have ft.Peer.Checksums.
 	resyncSettle  = 8  // to the backup: slot, pairing, floor
 	verifyInspect = 9  // to the backup: slot, offset, an inspectRequest
 	verifyReply   = 10 // slot, the request's ID, an inspectReply
 	repairWrite   = 11 // to the backup: slot, offset, bytes
 	repairSeal    = 12 // to the backup: slot, offset, checksums
 
-	// Only between copies that have ft.Peer.Defers.
 	resyncFlush   = 13 // to the backup: slot, the request's ID
 	resyncFlushed = 14 // slot, that ID
 	resyncMark    = 15 // to the backup: slot, mark
@@ -318,7 +316,7 @@ func (r *resyncer) sendPiece(c *resync, done event.DiskDone) {
 		}
 		c.reads = append(c.reads[:i], c.reads[i+1:]...)
 		switch {
-		case done.Status != event.DiskOK && x.Op == event.DiskRead && r.tracked[c.slot].disk != nil && r.cloneLine().checksums:
+		case done.Status != event.DiskOK && x.Op == event.DiskRead && r.tracked[c.slot].disk != nil:
 			if x.compare {
 				c.asked--
 			}

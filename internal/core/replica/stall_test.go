@@ -122,8 +122,8 @@ func TestBusyDisksAreTolerated(t *testing.T) {
 // A backup with a fifth of the primary's speed slows the guest down, and keeps its place (paper §3.2).
 func TestSlowBackupIsKept(t *testing.T) {
 	eachSeed(t, machinetest.Config(t, 3), func(p *pair) {
+		p.a.stepCost, p.b.stepCost = 2000, 10_000 // from the start, because a sudden hundredfold slowdown looks like a stall
 		p.protected()
-		p.a.stepCost, p.b.stepCost = 2000, 10_000
 		if p.w.RunUntil(4*hang, func() bool { return p.a.state() != ft.Protected }) || p.a.Stats().Slowed < hang {
 			p.t.Errorf("it was dropped, or the guest was slowed for only %d ms\n%s", p.a.Stats().Slowed/ms, p.describe())
 		}

@@ -31,7 +31,7 @@ const shareEvery = 100 * ft.Millisecond
 // shareStations sends the new entries to the backups that have their clone.
 func (r *primary) shareStations() {
 	for _, l := range r.lines {
-		if l.shared == r.announcer.version || !l.stations || l.follower == nil || l == r.cloning || r.now < l.shareAt {
+		if l.shared == r.announcer.version || l.follower == nil || l == r.cloning || r.now < l.shareAt {
 			continue
 		}
 		if l.shared, l.shareAt = r.announcer.version, r.now+shareEvery; !l.follower.Peer().Passive {

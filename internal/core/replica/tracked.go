@@ -129,19 +129,16 @@ func (r *pairer) settleTracked() {
 		if !ready || len(backups) == 0 || r.ft.Status().Acked <= t.pairedAt {
 			continue
 		}
-		if !r.allKnowChecksums(backups) { // one of them settles by itself, and must keep its pairing
-			backups = nil
-		}
 		if t.ripe > t.settled {
 			r.settle(event.DeviceID(slot), backups)
 		}
-		if t.settled, t.ripe = t.ripe, t.durable; t.ripe > t.settled && backups != nil {
+		if t.settled, t.ripe = t.ripe, t.durable; t.ripe > t.settled {
 			r.newPairing(event.DeviceID(slot), backups, 0)
 		}
 	}
 }
 
-// settle has this copy and some backups forget the changes that the newest pairing stands for.
+// settle has this copy and its backups forget the changes that the newest pairing stands for.
 func (r *pairer) settle(slot event.DeviceID, backups []*ft.Follower) {
 	t := &r.tracked[slot]
 	t.disk.Settle(t.ripe)

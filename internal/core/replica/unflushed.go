@@ -61,7 +61,7 @@ func (r *pairer) flushUnflushed(slot event.DeviceID) {
 
 func (r *pairer) beginOwnFlush(slot event.DeviceID) {
 	backups, ready := r.readyBackups()
-	if !ready || len(backups) == 0 || slices.ContainsFunc(backups, func(f *ft.Follower) bool { return !r.lineOf(f).defers }) {
+	if !ready || len(backups) == 0 {
 		return
 	}
 	t := &r.tracked[slot]

@@ -139,8 +139,6 @@ func (r *Replica) Verify(o VerifyOptions) error {
 		return refused("a rate of %d bytes a second: give at least %d", o.Rate, checksum.LeastVerifyRate)
 	case !ready:
 		return refused("a backup is being created or was just lost (%v): try again when the VM is protected", p.ft.State())
-	case !p.allKnowChecksums(backups):
-		return refused("a backup runs a release of tandem that can't verify disks: upgrade its host, and give the VM a new backup there")
 	case p.mover.moving.Phase != report.NotMoving:
 		return refused("the disk in slot %d is being moved: try again when the move has finished", p.mover.moving.Slot)
 	case o.Prefer != "" && v.preferred == checksum.NoCopy:

@@ -4,10 +4,8 @@ package replica_test
 
 import (
 	"bytes"
-	"errors"
 	"testing"
 
-	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
 	"tandem/internal/core/replica/report"
 	"tandem/internal/core/world"
@@ -159,20 +157,5 @@ func TestResyncOfDamage(t *testing.T) {
 			p.t.Errorf("%+v", v)
 		}
 		p.holds(want, p.a, back)
-	}, managed)
-}
-
-// A backup of an older release would take the packets of a verification for an attack, so it gets none.
-func TestVerifyWithOlderBackup(t *testing.T) {
-	eachSeed(t, managedDisks(t), func(p *pair) {
-		p.link.End(1).Self.Checksums = false
-		p.protected()
-		pairings := p.b.site.Own.Changes.Pairings()
-		if err := p.a.Verify(replica.VerifyOptions{Rate: checksum.DefaultVerifyRate}); !errors.Is(err, replica.ErrRefused) {
-			p.t.Errorf("verify: %v", err)
-		}
-		if got := p.forgets(p.a); !got[0] || !paired(p.a, p.b) || len(p.b.site.Own.Changes.Pairings()) != len(pairings) || p.a.state() != ft.Protected {
-			p.t.Error("the primary keeps its changes, or the pairing has changed")
-		}
 	}, managed)
 }

@@ -78,7 +78,7 @@ type Status struct {
 
 	Laggard *Laggard `json:"laggard,omitempty"`
 
-	Guest *Guest `json:"guest,omitempty"` // copies of older versions don't tell
+	Guest *Guest `json:"guest,omitempty"`
 	Crash *Crash `json:"crash,omitempty"` // likewise
 
 	PowerOns uint64 `json:"power_ons,omitempty"` // it changes with every reset of the guest

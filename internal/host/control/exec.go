@@ -25,7 +25,7 @@ type ExecRequest struct {
 	Limit   time.Duration `json:"limit_ns"`
 }
 
-// Exec has the guest agent run a command with a time limit. A copy of release 0.7 drops the input.
+// Exec has the guest agent run a command with a time limit.
 func (c *Client) Exec(ctx context.Context, command, input string, limit time.Duration) (end agent.Ending, err error) {
 	const slack = 3 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, limit+slack)

@@ -8,7 +8,7 @@ import (
 
 // Follower is a backup or a passive follower, as its primary sees it.
 type Follower struct {
-	Owner        string  `json:"owner,omitempty"`   // its token; copies of older releases don't tell
+	Owner        string  `json:"owner,omitempty"`   // its token
 	Address      string  `json:"address,omitempty"` // at which it listens
 	State        string  `json:"state"`             // Syncing, Protected, Rejoining or Claiming; of a passive one Syncing or Following
 	LagSeconds   float64 `json:"execution_lag_seconds"`

@@ -5,7 +5,6 @@ package control
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"tandem/client"
 )
@@ -34,14 +33,7 @@ type refusal struct{ body client.ProblemBody }
 
 func (r refusal) Error() string { return r.body.Error }
 
-// Is implements the errors package's interface. A copy of release 0.6 or earlier sends no code, but its texts no longer change.
+// Is implements the errors package's interface.
 func (r refusal) Is(target error) bool {
-	code, text := r.body.Code, r.body.Error
-	switch target {
-	case ErrInUse:
-		return code == CodeInUse || code == "" && strings.Contains(text, "the guest uses the disk")
-	case ErrUndecided:
-		return code == CodeUndecided || code == "" && (text == ErrSlow.Error() || text == ErrGone.Error())
-	}
-	return false
+	return target == ErrInUse && r.body.Code == CodeInUse || target == ErrUndecided && r.body.Code == CodeUndecided
 }

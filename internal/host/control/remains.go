@@ -58,7 +58,7 @@ func AskRemains(path string) (r Remains, conn *net.UnixConn, err error) {
 	return r, conn, nil
 }
 
-// ErrNoRemains is the error of AskRemains for a copy that refuses, as those of older releases do.
+// ErrNoRemains is the error of AskRemains for a copy that refuses.
 var ErrNoRemains = errors.New("the copy has not sent its descriptors")
 
 // PassOn gives the copy frames for replica.Replica.TakeRelayed.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Timers are those that a copy runs with, and how it has fared with them. Copies before release 0.9 do not tell.
+// Timers are those that a copy runs with, and how it has fared with them.
 type Timers struct {
 	Timeout  time.Duration `json:"timeout_ns"`
 	MaxLag   time.Duration `json:"max_lag_ns"`
@@ -15,7 +15,7 @@ type Timers struct {
 	Lateness time.Duration `json:"lateness_ns"` // likewise
 }
 
-// SetTimers changes the timers of a primary and its backups. A backup of a release before 0.9 ends when it is told.
+// SetTimers changes the timers of a primary and its backups.
 type SetTimers struct{ Timeout, MaxLag time.Duration }
 
 func (o SetTimers) Request() (Command, url.Values) {

@@ -90,7 +90,7 @@ func (c *Copy) Dial(t Target) (ssh.Channel, error) {
 func (c *Copy) Console() (net.Conn, error) {
 	console, requests, err := c.ssh.OpenChannel(consoleChannel, nil)
 	if err != nil {
-		return nil, fmt.Errorf("open the console of the copy: %w; the daemon needs release 0.7.0 for that", err)
+		return nil, fmt.Errorf("open the console of the copy: %w", err)
 	}
 	go ssh.DiscardRequests(requests)
 	return channelConn{c.conn, console}, nil

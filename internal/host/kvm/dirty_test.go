@@ -155,13 +155,11 @@ func TestHotPagesStayWritable(t *testing.T) {
 	}
 }
 
-// Machines of version 14 leave a backup of release 0.4.0 room for the pages that devices write.
+// All pages that can wait for a pause fit into one checkpoint.
 func TestLimitsFitACheckpoint(t *testing.T) {
-	for version, most := range map[uint32]int{14: 40 << 10, machine.Version: checkpoint.MaxTracked} {
-		for vcpus := 1; vcpus <= machine.MaxNativeCPUs; vcpus++ {
-			if n, spilled := trackingLimits(vcpus, version); n&(n-1) != 0 || n < 2048 || n*vcpus+spilled > most {
-				t.Errorf("version %d: %d vCPUs have rings of %d entries, and %d more pages", version, vcpus, n, spilled)
-			}
+	for vcpus := 1; vcpus <= machine.MaxNativeCPUs; vcpus++ {
+		if n, spilled := trackingLimits(vcpus); n&(n-1) != 0 || n < 2048 || n*vcpus+spilled > checkpoint.MaxTracked {
+			t.Errorf("%d vCPUs have rings of %d entries, and %d more pages", vcpus, n, spilled)
 		}
 	}
 }

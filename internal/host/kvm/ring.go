@@ -26,11 +26,8 @@ const hotPauses = 7
 
 // trackingLimits returns the size of each ring of a machine, which is a power of two, and how many pages may wait for a
 // pause outside the rings.
-func trackingLimits(vcpus int, version uint32) (ringEntries, spilled int) {
+func trackingLimits(vcpus int) (ringEntries, spilled int) {
 	all := checkpoint.MaxTracked * 4 / 5
-	if version < revisedVersion { // its backup may be of release 0.4.0, which accepts smaller checkpoints
-		all /= 2
-	}
 	return min(8<<10, all>>bits.Len(uint(vcpus-1))), all / 4
 }
 

@@ -87,7 +87,7 @@ func (s *System) NewVM(m *machine.Machine, devices *sync.Mutex, wake func()) (v 
 func (v *VM) create() error {
 	const onlyUnknownMSRs, disablePMU, entryBytes = 1 << 1, 1 << 0, 16
 	ram := v.m.RAM()
-	entries, spilled := trackingLimits(v.m.Config().Harts, v.version)
+	entries, spilled := trackingLimits(v.m.Config().Harts)
 	v.ringBytes = entries * entryBytes
 	var err error
 	if v.tracker, err = newTracker(newDirtyLog(vmMemory{v.fd, ram.Ptr().Address()}, ram.Pages(), spilled), checkpoint.ScratchBytes(ram)); err != nil {

@@ -52,29 +52,6 @@ func newConn(l *Link, t *tls.Conn, s *socket) *conn {
 	return c
 }
 
-// knowsGroups reports whether both sides can have several followers.
-func (c *conn) knowsGroups() bool { return c.tls.ConnectionState().NegotiatedProtocol != protocol }
-
-// knowsChecksums reports whether both sides can verify replicated disks.
-func (c *conn) knowsChecksums() bool {
-	return c.tls.ConnectionState().NegotiatedProtocol == checksumProtocol || c.knowsStations()
-}
-
-// knowsStations reports whether a primary can tell its backup the guest's addresses.
-func (c *conn) knowsStations() bool {
-	return c.tls.ConnectionState().NegotiatedProtocol == stationsProtocol || c.knowsDeferring()
-}
-
-// knowsDeferring reports whether a primary may defer the flushes of its backup.
-func (c *conn) knowsDeferring() bool {
-	return c.tls.ConnectionState().NegotiatedProtocol == defersProtocol || c.knowsRelaying()
-}
-
-// knowsRelaying reports whether both sides can pass frames on, and compare memory.
-func (c *conn) knowsRelaying() bool {
-	return c.tls.ConnectionState().NegotiatedProtocol == relaysProtocol
-}
-
 // start announces the connection and lets it run.
 func (c *conn) start() error {
 	l := c.link

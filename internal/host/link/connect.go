@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"tandem/internal/base/release"
 	"tandem/internal/core/world"
 )
 
@@ -110,11 +111,13 @@ func (l *Link) welcome(t *net.TCPConn) error {
 		return explainHandshake(err)
 	}
 	local, peer := unmap(t.LocalAddr()), unmap(t.RemoteAddr())
+	sendRelease(c.tls)
 	var g greeting
-	if err = g.receive(c.tls); err == nil && c.knowsGroups() {
+	if err = checkRelease(c.tls); err == nil {
+		err = g.receive(c.tls)
+	}
+	if err == nil {
 		c.who, err = receiveIntroduction(c.tls, peer.Addr())
-		c.who.Checksums, c.who.Stations, c.who.Defers = c.knowsChecksums(), c.knowsStations(), c.knowsDeferring()
-		c.who.Relays = c.knowsRelaying()
 	}
 	if c.peer = g.id; err == nil && !l.welcomes.Load() {
 		err = errBackup
@@ -135,6 +138,8 @@ func (l *Link) welcome(t *net.TCPConn) error {
 		c.abandon()
 	} else if v := verdictOf(err); v != comeIn {
 		v.send(c.tls)
+	} else if errors.As(err, new(*release.Mismatch)) {
+		turnAway(c.tls)
 	}
 	t.Close()
 	return explainHandshake(err)
@@ -259,17 +264,17 @@ func (l *Link) dial(to *target) error {
 
 // introduce greets the listener and gets its verdict.
 func (l *Link) introduce(ctx context.Context, c *conn, self world.Peer) error {
-	if self.Apart() && !c.knowsGroups() {
-		return errOnlyPairs
-	}
 	local, remote := unmap(c.socket.LocalAddr()), unmap(c.socket.RemoteAddr())
 	port := unmap(l.port.LocalAddr()).Port()
 	// In TLS 1.3 the client is ready before the server has seen its certificate, so
 	// the answer may be an alert. It tells more than a failed write does.
-	greeting{id: l.id, port: port}.send(c.tls)
-	if c.knowsGroups() {
-		self.Reuses = self.Reuses && c.knowsRelaying()
+	sendRelease(c.tls)
+	if c.tls.ConnectionState().NegotiatedProtocol != protocolTooOld { // such a primary would take the greeting for a backup
+		greeting{id: l.id, port: port}.send(c.tls)
 		_ = sendIntroduction(c.tls, self)
+	}
+	if err := checkRelease(c.tls); err != nil {
+		return err
 	}
 	var v verdict
 	if err := v.receive(c.tls); err != nil {

@@ -15,6 +15,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"tandem/internal/base/release"
 )
 
 // version of the greeting; the packets have one of their own (ft.ProtocolVersion).
@@ -130,9 +132,6 @@ func checkHead(b []byte) error {
 	return nil
 }
 
-// protocol is the ALPN name of the channel (RFC 7301).
-const protocol = "tandem-channel"
-
 // tlsConfig is the same for both sides: names don't count, so Go's own check of
 // the server is replaced by one that both sides make. There are no sessions to
 // resume: each connection shows its certificates and has fresh keys.
@@ -202,7 +201,7 @@ func (r refusal) Unwrap() error { return r.error }
 func explainHandshake(err error) error {
 	var op *net.OpError
 	switch {
-	case errors.As(err, new(*certificateError)):
+	case errors.As(err, new(*certificateError)), errors.As(err, new(*release.Mismatch)):
 		return refusal{err}
 	case errors.As(err, &op) && op.Op == "remote error":
 		return refusal{fmt.Errorf("the peer refuses this copy's certificate or TLS settings: %w; "+

@@ -5,6 +5,7 @@
 //
 //	dialer (backup)                                listener (primary), port P
 //	TCP  ─────────────── TLS handshake ───────────────► P
+//	     release numbers ⇄
 //	     greeting: who I am, my UDP port U  ──────────►
 //	     ◄────────────── verdict: come in, or why not
 //	     packets: length (4 bytes, big-endian), bytes ⇄

@@ -544,13 +544,15 @@ func TestHostilePeer(t *testing.T) {
 	dial := func() *tls.Conn {
 		l, cfg := &Link{}, config(t, ca)
 		l.Identify(cfg.Certificate, cfg.Peers)
-		pairsOnly := l.tlsConfig() // as earlier releases dial
-		pairsOnly.NextProtos = []string{protocol}
-		c, err := tls.Dial("tcp", listener.Addr().String(), pairsOnly)
+		c, err := tls.Dial("tcp", listener.Addr().String(), l.tlsConfig())
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
+		sendRelease(c)
+		if err := checkRelease(c); err != nil {
+			t.Fatal(err)
+		}
 		return c
 	}
 	hello := func(b []byte) string {
@@ -563,6 +565,7 @@ func TestHostilePeer(t *testing.T) {
 	}
 	var good bytes.Buffer
 	greeting{port: 9}.send(&good)
+	_ = sendIntroduction(&good, world.Peer{})
 	for name, b := range map[string][]byte{
 		"magic":   append([]byte("nope"), good.Bytes()[4:]...),
 		"version": append([]byte("tndm\xff"), good.Bytes()[5:]...),

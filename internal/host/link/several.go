@@ -18,28 +18,11 @@ import (
 // A primary may have several followers at one address. An additional backup, a passive follower and a
 // backup that rejoins each get a Link of their own, which the listener announces as world.Joined.
 //
-// Peers that negotiate groupProtocol follow the greeting with an introduction:
+// A dialer follows its greeting with an introduction:
 //
 //	0  1  flags: 1 additional, 2 passive, 4 rejoins, 8 reuses memory; the others are 0
 //	1  1  length of the name, and the name
 //	   1  length of the address at which the dialer listens, and the address
-const groupProtocol = "tandem-channel/2"
-
-// checksumProtocol is groupProtocol between peers that have world.Peer.Checksums.
-const checksumProtocol = "tandem-channel/3"
-
-// stationsProtocol is checksumProtocol between peers that have world.Peer.Stations.
-const stationsProtocol = "tandem-channel/4"
-
-// defersProtocol is stationsProtocol between peers that have world.Peer.Defers.
-const defersProtocol = "tandem-channel/5"
-
-// relaysProtocol is defersProtocol between peers that have world.Peer.Relays, and know the flag for Reuses.
-const relaysProtocol = "tandem-channel/6"
-
-// protocols are those that this release speaks, the preferred one first.
-var protocols = []string{relaysProtocol, defersProtocol, stationsProtocol, checksumProtocol, groupProtocol, protocol}
-
 const (
 	flagAdditional = 1 << iota
 	flagPassive
@@ -53,9 +36,6 @@ const maxBranches = 8
 
 // rejoinRetry is the longest pause between two attempts to reach a new primary, whose outputs wait.
 const rejoinRetry = 20 * time.Millisecond
-
-var errOnlyPairs = refusal{errors.New("the primary runs a release of tandem that supports only one backup and no passive follower: " +
-	"upgrade its host, or move the VM to an upgraded one")}
 
 var validName = regexp.MustCompile(`^[!-~]{0,128}$`)
 
@@ -81,7 +61,7 @@ func receiveIntroduction(r io.Reader, from netip.Addr) (who world.Peer, err erro
 	if _, err := io.ReadFull(r, b[:]); err != nil {
 		return who, err
 	}
-	who = world.Peer{Groups: true, Additional: b[0]&flagAdditional != 0, Passive: b[0]&flagPassive != 0, Rejoins: b[0]&flagRejoins != 0, Reuses: b[0]&flagReuses != 0}
+	who = world.Peer{Additional: b[0]&flagAdditional != 0, Passive: b[0]&flagPassive != 0, Rejoins: b[0]&flagRejoins != 0, Reuses: b[0]&flagReuses != 0}
 	if b[0] >= 2*flagReuses {
 		return who, fmt.Errorf("the peer introduced itself with the unknown flags %#x", b[0])
 	}

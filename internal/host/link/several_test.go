@@ -4,7 +4,6 @@ package link
 
 import (
 	"bytes"
-	"crypto/tls"
 	"net/netip"
 	"strings"
 	"testing"
@@ -26,7 +25,7 @@ func TestBranches(t *testing.T) {
 	primary, next := open(t, Listen, "127.0.0.1:0", config(t, ca)), open(t, Listen, "127.0.0.1:0", config(t, ca))
 	first := open(t, Dial, primary.Addr().String(), config(t, ca))
 	first.want(world.Connected)
-	if who := primary.want(world.Connected).Peer; !who.Groups || who.Apart() {
+	if who := primary.want(world.Connected).Peer; who.Apart() {
 		t.Errorf("the first backup is %+v", who)
 	}
 	cfg := config(t, ca)
@@ -58,30 +57,6 @@ func TestBranches(t *testing.T) {
 	}
 	exchange(branch, second)
 	exchange(primary, first)
-}
-
-// A primary of a release that knows only pairs is not mistaken for one that takes a further follower.
-func TestPrimaryKnowsOnlyPairs(t *testing.T) {
-	ca := newCA(t)
-	l, cfg := &Link{}, config(t, ca)
-	l.Identify(cfg.Certificate, cfg.Peers)
-	pairsOnly := l.tlsConfig()
-	pairsOnly.NextProtos = []string{protocol}
-	old, err := tls.Listen("tcp", "127.0.0.1:0", pairsOnly)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer old.Close()
-	go func() {
-		if c, err := old.Accept(); err == nil {
-			_, _ = c.Read(make([]byte, 1))
-			c.Close()
-		}
-	}()
-	cfg.Passive = true
-	if err := open(t, Dial, old.Addr().String(), cfg).want(world.Refused).Err; !strings.Contains(err.Error(), "only one backup") {
-		t.Error(err)
-	}
 }
 
 // An introduction is checked, and a wildcard address becomes the one that the peer came from.

@@ -35,7 +35,7 @@ func (a *attempt) askDisks(ctx context.Context) ([]history.Extent, error) {
 	for slot := range event.DeviceID(event.MaxSlots) {
 		lists[slot] = []history.Extent{{Slot: slot, End: history.MaxBlocks}}
 	}
-	// Answers come in order. The one to a read beyond any disk ends them, also where an older replica ignores the question.
+	// Answers come in order. The one to a read beyond any disk ends them, also if the copy has nothing to say about the base.
 	beyond := history.EncodeExtents([]history.Extent{{First: history.MaxBlocks - 1, End: history.MaxBlocks}})
 	err := errors.Join(a.conn.Send(history.Message{Kind: history.Changes, Base: a.number, Data: a.bases.names.Encode()}),
 		a.conn.Send(history.Message{Kind: history.Read, Base: a.number, Data: beyond}))

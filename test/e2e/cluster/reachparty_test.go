@@ -196,7 +196,7 @@ func (p party) entersVM(vm string) results {
 			return false
 		}
 		defer plain.Close()
-		conf.NextProtos = []string{"tandem-channel"}
+		conf.NextProtos = []string{"tandem-channel/7"}
 		conn := tls.Client(plain, conf)
 		if conn.Handshake() != nil || conn.CloseWrite() != nil {
 			return false

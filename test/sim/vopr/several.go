@@ -58,14 +58,9 @@ func (c *cluster) second() {
 	c.res.Marks.Add("two faults came together")
 }
 
-// introduce sets what a copy tells its peer about itself. In runs with pairs only, every second backup acts as a release that
-// supports only pairs. Some of the other backups act as a release that defers no flushes.
+// introduce sets what a copy tells its peer about itself. Some backups have kept no memory.
 func (c *cluster) introduce(k *copyOf) {
-	if c.plan.several || c.plan.onlyStores || c.plan.bridged || c.names%2 == 0 {
-		k.end.Self = world.Peer{Member: ft.Member{Name: k.p.Name, Address: k.p.Name}, Groups: true, Checksums: true, Stations: true, Additional: c.plan.several}
-		k.end.Self.Defers = c.plan.onlyStores || c.plan.bridged || c.names%7 != 0
-		k.end.Self.Relays, k.end.Self.Reuses = k.end.Self.Defers, k.end.Self.Defers
-	}
+	k.end.Self = world.Peer{Member: ft.Member{Name: k.p.Name, Address: k.p.Name}, Additional: c.plan.several, Reuses: c.names%7 != 0}
 }
 
 // vacant returns a host that has no copy of a VM, or nil if it finds none.
