@@ -228,6 +228,9 @@ func nodeNames(ctx context.Context, c *client.Client) (names []string) {
 	return names
 }
 
+// renamedFlags has the present name of each flag that a release has had under another.
+var renamedFlags = map[string]string{"mend": "fix", "folder": "dir"}
+
 // flagError says what was wrong with a flag, and which was perhaps meant.
 func flagError(c *cobra.Command, err error) error {
 	var bad *pflag.InvalidValueError
@@ -241,6 +244,8 @@ func flagError(c *cobra.Command, err error) error {
 			kind = "value for it"
 		}
 		err = fmt.Errorf("--%s %s: not a %s", bad.GetFlag().Name, bad.GetValue(), kind)
+	case errors.As(err, &none) && c.Flags().Lookup(renamedFlags[none.GetSpecifiedName()]) != nil:
+		err = fmt.Errorf("%w: use --%s instead", err, renamedFlags[none.GetSpecifiedName()])
 	case errors.As(err, &none) && len(none.GetSpecifiedName()) > 1:
 		var names []string
 		c.Flags().VisitAll(func(f *pflag.Flag) {

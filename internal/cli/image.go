@@ -306,7 +306,6 @@ func imageImportCommand() *cobra.Command {
 	hardware.add(f)
 	f.StringVar(&o.Append, "append", "", "extra arguments for the kernel command line")
 	f.BoolVar(&o.Fix, "fix", false, "add what an amd64 guest lacks at boot (disk drivers, the old names of its disks and network cards) without changing the disk")
-	aliasFlag(f, "mend", "fix")
 	f.StringVar(&o.Seed.Hostname, "hostname", "", "host name of the guest, for cloud-init")
 	f.StringArrayVar(&keys, "ssh-key", nil, "SSH public key, or a file of keys, for cloud-init's default user; may be repeated")
 	f.StringVar(&userData, "user-data", "", "user data file for cloud-init: #cloud-config or a script")

@@ -63,7 +63,6 @@ func storeCommand() *cobra.Command {
 	f.add(fs, "store", "127.0.0.1:10809", "the disks")
 	fs.StringArrayVar(&f.exports, "export", nil, "file or block device to serve, as NAME=PATH; separate several with commas; append ',readonly', or ',format=raw' to serve the raw bytes of a file in another format; may be repeated")
 	fs.StringVar(&f.folder, "dir", "", "also serve the NAME.raw, .img and .iso files and links in this directory, as they are added and removed")
-	aliasFlag(fs, "folder", "dir")
 	fs.StringVar(&f.state, "state", "", "directory that records each disk's newest epoch; default: next to each file; required for a block device")
 	fs.StringVar(&f.flush, "flush", flushAsked, "when to make data durable with fdatasync: asked (when a client flushes) or always (on every write)")
 	fs.StringVar(&f.io, "io", ioCached, "I/O mode: cached (use this host's page cache) or direct (bypass it)")

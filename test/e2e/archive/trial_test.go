@@ -138,7 +138,7 @@ func TestArchiveFollowsChanges(t *testing.T) {
 	tier.Trial(t)
 	c := lab.NewTwoServers(t, "none")
 	c.Run("dd", "if=/dev/urandom", "of="+c.Path("data"), "bs=1M", "count=32")
-	c.Start("w", "store", "--listen", c.Address("w")+":10809", "--folder", c.Path("w", "state"), "--export", "data="+c.Path("data"))
+	c.Start("w", "store", "--listen", c.Address("w")+":10809", "--dir", c.Path("w", "state"), "--export", "data="+c.Path("data"))
 	vault := c.Path("vault")
 	key := c.AddArchive(vault)
 	c.Create("db", lab.Guest(t), "--disk", "nbd://"+c.Address("w")+"/db,size=2G", "--disk", "empty", "--ft=false", "--archive", "offsite", "--timeout", "3s")

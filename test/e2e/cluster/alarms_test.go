@@ -57,7 +57,7 @@ func TestAlarmOfFullStore(t *testing.T) {
 	c.Run("mount", "-t", "tmpfs", "-o", "size=20M", "tmpfs", disks)
 	c.Must(os.WriteFile(c.Path("w", "disks", "db.raw"), make([]byte, 1<<20), 0o644))
 	c.Must(os.WriteFile(c.Path("firmware"), idleFirmware, 0o644))
-	c.Start("w", "store", "--listen", healthStore, "--folder", disks, "--state", c.Path("w"))
+	c.Start("w", "store", "--listen", healthStore, "--dir", disks, "--state", c.Path("w"))
 	awaitOutput(c, 0, "create db --firmware "+c.Path("firmware")+" --memory 32M --disk nbd://"+healthStore+"/db")
 
 	c.Must(os.WriteFile(c.Path("w", "disks", "ballast"), make([]byte, 18<<20), 0o644))

@@ -77,7 +77,7 @@ func TestOutagesAreReported(t *testing.T) {
 	l.Flags["w"] = []string{"--token", l.Found(lab.Network, "a", "b"), "--name", "w", "--address", l.Address("w")}
 	powerOnWitness := func() {
 		l.PowerOn("w")
-		l.Start("w", "store", "--listen", healthStore, "--folder", l.Path("w", "disks"), "--state", l.Path("w"))
+		l.Start("w", "store", "--listen", healthStore, "--dir", l.Path("w", "disks"), "--state", l.Path("w"))
 		l.Start("w", "switch", "--listen", healthSwitch, "--state", l.Path("w"))
 	}
 	powerOnWitness()

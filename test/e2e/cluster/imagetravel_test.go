@@ -30,7 +30,7 @@ func TestImageTravels(t *testing.T) {
 	if err := errors.Join(os.Mkdir(l.Path("disks"), 0o700), os.Mkdir(l.Path("n3", "images"), 0o700), os.Symlink(img, l.Path("n3", "images", "web"))); err != nil {
 		t.Fatal(err)
 	}
-	l.Start(lab.World, "store", "--listen", "10.99.0.1:10809", "--folder", l.Path("disks"))
+	l.Start(lab.World, "store", "--listen", "10.99.0.1:10809", "--dir", l.Path("disks"))
 	for _, h := range hosts {
 		l.Env[h] = []string{image.StoreVar + "=" + l.Path(h, "images")}
 	}

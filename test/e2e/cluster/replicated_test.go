@@ -31,7 +31,7 @@ func TestReplicatedLive(t *testing.T) {
 	c.Refused("a", "create x --image "+img+" --disk replicated --disk replicated --dry-run", "needs a size")
 	c.Refused("a", "create x --image "+img+" --disk replicated,size=1M --dry-run", "too small")
 	c.Must(os.Mkdir(c.Path("store"), 0o755))
-	c.Start(lab.World, "store", "--listen", "10.99.0.1:10809", "--folder", c.Path("store"))
+	c.Start(lab.World, "store", "--listen", "10.99.0.1:10809", "--dir", c.Path("store"))
 	c.Create("db", img, "--disk", "replicated")
 	con := c.Login("a", "db")
 	w := lab.StartCalm(c.Durable())

@@ -119,7 +119,7 @@ func measureDistances(t *testing.T, img string, found figures) {
 	c.Ask("a", "stop", "db")
 
 	c.Network = "none"
-	c.Start(lab.Witness, "store", "--listen", c.Address(lab.Witness)+":10809", "--folder", c.Path(lab.Witness, "state"))
+	c.Start(lab.Witness, "store", "--listen", c.Address(lab.Witness)+":10809", "--dir", c.Path(lab.Witness, "state"))
 	c.Create("shared", img, "--disk", "nbd://"+c.Address(lab.Witness)+"/pg,size=2G", "--memory", "512M")
 	con = c.Login("a", "shared")
 	c.Protected("shared")

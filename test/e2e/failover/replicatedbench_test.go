@@ -22,7 +22,7 @@ import (
 func TestMeasureReplicatedPostgres(t *testing.T) {
 	img := lab.Measured(t, lab.PostgresGuest)
 	c := lab.NewTwoServers(t, "none")
-	c.Start("w", "store", "--listen", c.Address("w")+":10809", "--folder", c.Path("w", "state"))
+	c.Start("w", "store", "--listen", c.Address("w")+":10809", "--dir", c.Path("w", "state"))
 	disks := map[string]string{"replicated": "replicated", "store": "nbd://" + c.Address("w") + "/pg,size=2G"}
 	consoles := map[string]*lab.Console{}
 	for vm, disk := range disks {
