@@ -4,63 +4,24 @@ package netswitch
 
 import (
 	"encoding/binary"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/insomniacslk/dhcp/dhcpv4"
+	"github.com/insomniacslk/dhcp/iana"
 
 	"tandem/internal/core/vswitch"
 )
 
 const (
-	dhcpServerPort = 67
-	dhcpClientPort = 68
-
-	leaseTime = time.Hour
-	offerTime = 30 * time.Second // an address stays reserved for who was offered it
+	leaseTime     = time.Hour
+	offerTime     = 30 * time.Second // an address stays reserved for who was offered it
+	declinedSpell = 10 * time.Minute
 
 	askAtOnce = 16                     // addresses about which guests are asked before one is given
 	askFor    = 200 * time.Millisecond // what they have to answer: also one between two primaries
-)
-
-// Fixed part of a message (RFC 2131 §2): offsets, and the cookie before the options.
-const (
-	dhcpOp     = 0 // 1 request, 2 reply
-	dhcpXID    = 4
-	dhcpFlags  = 10 // bit 15: reply by broadcast
-	dhcpCiaddr = 12 // the client's address, if it has one
-	dhcpYiaddr = 16 // your address
-	dhcpGiaddr = 24
-	dhcpChaddr = 28
-	dhcpCookie = 236
-	dhcpOpts   = 240
-
-	dhcpMinLen = 300 // BOOTP relays and some clients drop shorter replies (RFC 1542 §2.1)
-)
-
-var dhcpMagic = [4]byte{99, 130, 83, 99}
-
-// Options (RFC 2132).
-const (
-	optPad        = 0
-	optMask       = 1
-	optRouter     = 3
-	optDNS        = 6
-	optMTU        = 26
-	optBroadcast  = 28
-	optRequested  = 50
-	optLeaseTime  = 51
-	optType       = 53
-	optServer     = 54
-	optEnd        = 255
-	dhcpDiscover  = 1
-	dhcpOffer     = 2
-	dhcpRequest   = 3
-	dhcpDecline   = 4
-	dhcpAck       = 5
-	dhcpNak       = 6
-	dhcpRelease   = 7
-	dhcpInform    = 8
-	declinedSpell = 10 * time.Minute
 )
 
 // dhcp gives out the addresses of a subnet (RFC 2131). It is a function of
@@ -116,8 +77,7 @@ func newDHCP(cfg Config, start time.Time) *dhcp {
 
 // dhcpMessage is a request, parsed.
 type dhcpMessage struct {
-	raw       []byte
-	kind      byte
+	*dhcpv4.DHCPv4
 	mac       vswitch.MAC
 	ciaddr    netip.Addr
 	requested netip.Addr // option 50
@@ -126,35 +86,15 @@ type dhcpMessage struct {
 
 // parseDHCP takes requests from Ethernet clients that are not relayed.
 func parseDHCP(b []byte) (m dhcpMessage, ok bool) {
-	if len(b) < dhcpOpts || b[dhcpOp] != 1 || b[1] != 1 || b[2] != 6 || [4]byte(b[dhcpCookie:]) != dhcpMagic || [4]byte(b[dhcpGiaddr:]) != [4]byte{} {
+	p, err := dhcpv4.FromBytes(b)
+	if err != nil || p.OpCode != dhcpv4.OpcodeBootRequest || p.HWType != iana.HWTypeEthernet || len(p.ClientHWAddr) != len(m.mac) || !p.GatewayIPAddr.IsUnspecified() {
 		return m, false
 	}
-	m.raw = b
-	m.mac = vswitch.MAC(b[dhcpChaddr:])
-	m.ciaddr = netip.AddrFrom4([4]byte(b[dhcpCiaddr:]))
-	for o := b[dhcpOpts:]; len(o) > 0 && o[0] != optEnd; {
-		if o[0] == optPad {
-			o = o[1:]
-			continue
-		}
-		if len(o) < 2 || len(o) < 2+int(o[1]) {
-			return m, false
-		}
-		m.option(o[0], o[2:2+int(o[1])])
-		o = o[2+int(o[1]):]
-	}
-	return m, m.kind != 0 && m.mac != (vswitch.MAC{})
-}
-
-func (m *dhcpMessage) option(code byte, v []byte) {
-	switch {
-	case code == optType && len(v) == 1:
-		m.kind = v[0]
-	case code == optRequested && len(v) == 4:
-		m.requested = netip.AddrFrom4([4]byte(v))
-	case code == optServer && len(v) == 4:
-		m.server = netip.AddrFrom4([4]byte(v))
-	}
+	m = dhcpMessage{DHCPv4: p, mac: vswitch.MAC(p.ClientHWAddr)}
+	m.ciaddr, _ = netip.AddrFromSlice(p.ClientIPAddr.To4())
+	m.requested, _ = netip.AddrFromSlice(p.RequestedIPAddress().To4())
+	m.server, _ = netip.AddrFromSlice(p.ServerIdentifier().To4())
+	return m, m.mac != vswitch.MAC{}
 }
 
 // wants is the address that the client asks for, if any.
@@ -173,38 +113,38 @@ func (d *dhcp) answer(now time.Duration, request []byte) (r dhcpReply, ok bool) 
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	switch m.kind {
-	case dhcpDiscover:
+	switch m.MessageType() {
+	case dhcpv4.MessageTypeDiscover:
 		ip, ok := d.pick(now, m.mac, m.wants())
 		if !ok {
 			return r, false
 		}
 		d.hold(m.mac, ip, now+offerTime)
-		return d.reply(m, dhcpOffer, ip), true
-	case dhcpRequest:
+		return d.reply(m, dhcpv4.MessageTypeOffer, ip), true
+	case dhcpv4.MessageTypeRequest:
 		if m.server.IsValid() && m.server != d.cfg.Gateway {
 			return r, false // the client took another server's offer
 		}
 		ip, ok := d.pick(now, m.mac, m.wants())
 		if !ok || ip != m.wants() {
-			return d.reply(m, dhcpNak, netip.Addr{}), true
+			return d.reply(m, dhcpv4.MessageTypeNak, netip.Addr{}), true
 		}
 		d.hold(m.mac, ip, now+leaseTime)
 		d.tell(ip)
-		r = d.reply(m, dhcpAck, ip)
+		r = d.reply(m, dhcpv4.MessageTypeAck, ip)
 		r.leased, r.mac, r.ip = true, m.mac, ip
 		return r, true
-	case dhcpDecline: // somebody else uses the address: leave it alone for a while
+	case dhcpv4.MessageTypeDecline: // somebody else uses the address: leave it alone for a while
 		if d.byMAC[m.mac] == m.requested {
 			d.drop(m.mac)
 			d.leases[m.requested] = lease{until: now + declinedSpell}
 		}
-	case dhcpRelease:
+	case dhcpv4.MessageTypeRelease:
 		if d.byMAC[m.mac] == m.ciaddr {
 			d.drop(m.mac)
 		}
-	case dhcpInform:
-		return d.reply(m, dhcpAck, netip.Addr{}), true
+	case dhcpv4.MessageTypeInform:
+		return d.reply(m, dhcpv4.MessageTypeAck, netip.Addr{}), true
 	}
 	return r, false
 }
@@ -237,7 +177,7 @@ func (d *dhcp) pick(now time.Duration, m vswitch.MAC, want netip.Addr) (netip.Ad
 // are lost. None if the client has its address already.
 func (d *dhcp) doubtful(now time.Duration, request []byte) (list []netip.Addr) {
 	m, ok := parseDHCP(request)
-	if !ok || m.kind != dhcpDiscover && m.kind != dhcpRequest {
+	if !ok || m.MessageType() != dhcpv4.MessageTypeDiscover && m.MessageType() != dhcpv4.MessageTypeRequest {
 		return nil
 	}
 	d.mu.Lock()
@@ -316,52 +256,25 @@ func (d *dhcp) drop(m vswitch.MAC) {
 }
 
 // reply builds a message of a kind that gives ip, or none.
-func (d *dhcp) reply(m dhcpMessage, kind byte, ip netip.Addr) dhcpReply {
-	b := make([]byte, dhcpOpts, dhcpMinLen)
-	b[dhcpOp], b[1], b[2] = 2, 1, 6
-	copy(b[dhcpXID:dhcpXID+4], m.raw[dhcpXID:])
-	copy(b[dhcpFlags:dhcpFlags+2], m.raw[dhcpFlags:])
-	copy(b[dhcpChaddr:dhcpChaddr+16], m.raw[dhcpChaddr:])
-	copy(b[dhcpCookie:], dhcpMagic[:])
-	to := broadcastAll
+func (d *dhcp) reply(m dhcpMessage, kind dhcpv4.MessageType, ip netip.Addr) dhcpReply {
+	gateway, to := d.cfg.Gateway.AsSlice(), broadcastAll
+	p := dhcpv4.DHCPv4{OpCode: dhcpv4.OpcodeBootReply, HWType: m.HWType, TransactionID: m.TransactionID, Flags: m.Flags, ClientHWAddr: m.ClientHWAddr,
+		Options: dhcpv4.OptionsFromList(dhcpv4.OptMessageType(kind), dhcpv4.OptServerIdentifier(gateway))}
 	if ip.IsValid() {
-		copy(b[dhcpYiaddr:], ip.AsSlice())
-		to = ip
+		p.YourIPAddr, to = ip.AsSlice(), ip
+		p.UpdateOption(dhcpv4.OptIPAddressLeaseTime(leaseTime))
 	}
-	if m.ciaddr.IsValid() && !m.ciaddr.IsUnspecified() && kind != dhcpNak {
-		copy(b[dhcpCiaddr:], m.ciaddr.AsSlice())
-		to = m.ciaddr
-	} else if m.raw[dhcpFlags]&0x80 != 0 {
+	if !m.ciaddr.IsUnspecified() && kind != dhcpv4.MessageTypeNak {
+		p.ClientIPAddr, to = m.ClientIPAddr, m.ciaddr
+	} else if m.IsBroadcast() {
 		to = broadcastAll
 	}
-	b = append(b, optType, 1, kind)
-	b = appendAddr(b, optServer, d.cfg.Gateway)
-	if kind != dhcpNak {
-		b = d.settings(b)
+	if kind != dhcpv4.MessageTypeNak {
+		p.UpdateOption(dhcpv4.OptSubnetMask(net.CIDRMask(d.cfg.Subnet.Bits(), 32)))
+		p.UpdateOption(dhcpv4.OptRouter(gateway))
+		p.UpdateOption(dhcpv4.OptDNS(gateway))
+		p.UpdateOption(dhcpv4.OptBroadcastAddress(broadcast(d.cfg.Subnet).AsSlice()))
+		p.UpdateOption(dhcpv4.OptGeneric(dhcpv4.OptionInterfaceMTU, binary.BigEndian.AppendUint16(nil, uint16(d.cfg.MTU))))
 	}
-	if ip.IsValid() {
-		b = append(b, optLeaseTime, 4)
-		b = binary.BigEndian.AppendUint32(b, uint32(leaseTime/time.Second))
-	}
-	b = append(b, optEnd)
-	if len(b) < dhcpMinLen {
-		b = b[:dhcpMinLen]
-	}
-	return dhcpReply{to: to, message: b}
-}
-
-// settings appends what holds for all clients.
-func (d *dhcp) settings(b []byte) []byte {
-	mask := ^uint32(0) << (32 - d.cfg.Subnet.Bits())
-	b = append(b, optMask, 4)
-	b = binary.BigEndian.AppendUint32(b, mask)
-	b = appendAddr(b, optRouter, d.cfg.Gateway)
-	b = appendAddr(b, optDNS, d.cfg.Gateway)
-	b = appendAddr(b, optBroadcast, broadcast(d.cfg.Subnet))
-	b = append(b, optMTU, 2)
-	return binary.BigEndian.AppendUint16(b, uint16(d.cfg.MTU))
-}
-
-func appendAddr(b []byte, option byte, a netip.Addr) []byte {
-	return append(append(b, option, 4), a.AsSlice()...)
+	return dhcpReply{to: to, message: p.ToBytes()}
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/insomniacslk/dhcp/dhcpv4"
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/network/arp"
@@ -221,7 +222,7 @@ func (g *gateway) injectDHCP(src vswitch.MAC, h header.IPv4) (handled bool) {
 		return false
 	}
 	u := header.UDP(h.Payload())
-	if len(u) < header.UDPMinimumSize || u.DestinationPort() != dhcpServerPort {
+	if len(u) < header.UDPMinimumSize || u.DestinationPort() != dhcpv4.ServerPort {
 		return false
 	}
 	request := u[header.UDPMinimumSize:]
@@ -278,7 +279,7 @@ func (g *gateway) dhcpFrame(to vswitch.MAC, r dhcpReply) []byte {
 		SrcAddr: address(g.cfg.Gateway), DstAddr: address(r.to)})
 	ip.SetChecksum(^ip.CalculateChecksum())
 	u := header.UDP(ip.Payload())
-	u.Encode(&header.UDPFields{SrcPort: dhcpServerPort, DstPort: dhcpClientPort, Length: uint16(len(u))})
+	u.Encode(&header.UDPFields{SrcPort: dhcpv4.ServerPort, DstPort: dhcpv4.ClientPort, Length: uint16(len(u))})
 	copy(u.Payload(), r.message) // the UDP checksum stays 0: none (RFC 768)
 	return b
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/insomniacslk/dhcp/dhcpv4"
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
@@ -156,7 +157,7 @@ func (g *guest) arrive(b []byte) {
 	packet := b[header.EthernetMinimumSize:]
 	switch protocol := tcpip.NetworkProtocolNumber(binary.BigEndian.Uint16(b[12:])); protocol {
 	case header.IPv4ProtocolNumber:
-		if ip := header.IPv4(packet); ip.Protocol() == 17 && header.UDP(ip.Payload()).DestinationPort() == dhcpClientPort {
+		if ip := header.IPv4(packet); ip.Protocol() == 17 && header.UDP(ip.Payload()).DestinationPort() == dhcpv4.ClientPort {
 			g.dhcp <- header.UDP(ip.Payload()).Payload()
 			return
 		}
@@ -217,15 +218,23 @@ func dhcpRequestFrame(mac vswitch.MAC, kind byte, want netip.Addr) []byte {
 	return b
 }
 
+// The test's client writes its messages by hand: offsets (RFC 2131 §2), and the types of messages (RFC 2132 §9.6).
+const (
+	dhcpXID, dhcpYiaddr, dhcpChaddr, dhcpCookie, dhcpOpts = 4, 16, 28, 236, 240
+
+	dhcpDiscover, dhcpOffer, dhcpRequest, dhcpDecline, dhcpAck, dhcpNak, dhcpRelease, dhcpInform = 1, 2, 3, 4, 5, 6, 7, 8
+)
+
 func dhcpRequestMessage(mac vswitch.MAC, kind byte, want netip.Addr) []byte {
+	const optPad, optRequested, optType, optEnd = 0, 50, 53, 255
 	m := make([]byte, dhcpOpts)
 	m[0], m[1], m[2] = 1, 1, 6
 	copy(m[dhcpXID:], "tndm")
 	copy(m[dhcpChaddr:], mac[:])
-	copy(m[dhcpCookie:], dhcpMagic[:])
+	copy(m[dhcpCookie:], []byte{99, 130, 83, 99})
 	m = append(m, optPad, optType, 1, kind)
 	if want.IsValid() {
-		m = appendAddr(m, optRequested, want)
+		m = append(append(m, optRequested, 4), want.AsSlice()...)
 	}
 	return append(m, optEnd)
 }

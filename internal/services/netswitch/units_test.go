@@ -6,10 +6,12 @@ import (
 	"bytes"
 	"net"
 	"net/netip"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/insomniacslk/dhcp/dhcpv4"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
 	"tandem/internal/core/vswitch"
@@ -183,11 +185,19 @@ func TestDHCP(t *testing.T) {
 		if !ok {
 			continue
 		}
-		kind, ip := r.message[dhcpOpts+2], netip.AddrFrom4([4]byte(r.message[dhcpYiaddr:]))
+		reply, err := dhcpv4.FromBytes(r.message)
+		if err != nil {
+			t.Fatalf("step %d: %v", i, err)
+		}
+		kind, ip := byte(reply.MessageType()), reply.YourIPAddr
+		if r.leased && !reflect.DeepEqual(reply.Options, dhcpv4.Options{1: {255, 255, 255, 248}, 3: {10, 1, 2, 1}, 6: {10, 1, 2, 1}, 26: {5, 220}, 28: {10, 1, 2, 7},
+			51: {0, 0, 14, 16}, 53: {dhcpAck}, 54: {10, 1, 2, 1}}) {
+			t.Errorf("step %d: the lease has the options\n%v", i, reply.Options)
+		}
 		if kind != c.replies || ip.String() != c.ip || r.leased != (kind == dhcpAck && c.ip != "0.0.0.0") {
 			t.Errorf("step %d: kind %d %v leased %v, want %d %s", i, kind, ip, r.leased, c.replies, c.ip)
 		}
-		if len(r.message) < dhcpMinLen || string(r.message[dhcpXID:dhcpXID+4]) != "tndm" {
+		if len(r.message) < 300 || string(r.message[dhcpXID:dhcpXID+4]) != "tndm" {
 			t.Errorf("step %d: malformed reply % x", i, r.message)
 		}
 	}
