@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
 	"time"
@@ -14,9 +13,6 @@ import (
 	"tandem/client"
 	"tandem/internal/host/agent"
 )
-
-// ErrCannotExec is the error of Exec for a copy that is too old for it.
-var ErrCannotExec = errors.New("the primary is of an older release: replace it with tandem migrate")
 
 // ExecRequest is the body of POST /exec.
 type ExecRequest struct {
@@ -40,11 +36,8 @@ func (c *Client) Exec(ctx context.Context, command, input string, limit time.Dur
 		return end, agent.ErrAbsent
 	}
 	defer resp.Body.Close()
-	switch resp.StatusCode {
-	case http.StatusOK:
-		return end, json.NewDecoder(io.LimitReader(resp.Body, 1<<10)).Decode(&end)
-	case http.StatusNotFound:
-		return end, ErrCannotExec
+	if resp.StatusCode != http.StatusOK {
+		return end, client.Problem(resp)
 	}
-	return end, client.Problem(resp)
+	return end, json.NewDecoder(io.LimitReader(resp.Body, 1<<10)).Decode(&end)
 }

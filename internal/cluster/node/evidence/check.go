@@ -15,7 +15,6 @@ import (
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/servicecheck"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/control"
 )
 
 // These errors make a check impossible, as do the errors of lan.CheckOwner.
@@ -26,7 +25,7 @@ var (
 )
 
 // obstacles are the errors that say nothing about the guest's service. The system errors among them are faults of this host.
-var obstacles = []error{errNoCard, errMayBeOtherVM, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, control.ErrCannotExec, errNotStarted,
+var obstacles = []error{errNoCard, errMayBeOtherVM, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, errNotStarted,
 	syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS, syscall.EADDRNOTAVAIL, syscall.ENETUNREACH, syscall.EPERM}
 
 var errNoAddress = errors.New("the guest has no address")

@@ -6,7 +6,6 @@ package processes
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -187,11 +186,7 @@ func (tb *Table) PipeHere(ctx context.Context, name string, _ url.Values) (net.C
 	if err != nil {
 		return nil, err
 	}
-	conn, err := control.DialPipe(ctx, p.file("control.sock"))
-	if refusal, is := errors.AsType[client.UpgradeError](err); is && refusal.Status == http.StatusNotFound {
-		return nil, api.Fail(http.StatusConflict, control.ErrCannotExec)
-	}
-	return conn, err
+	return control.DialPipe(ctx, p.file("control.sock"))
 }
 
 // DialArchive opens the connection over which a copy's VM is archived.
