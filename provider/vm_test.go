@@ -203,7 +203,7 @@ func TestDetach(t *testing.T) {
 	const detach, off = `POST /v1/vms/db/detach {"slot":1}`, `PATCH /v1/vms/db {"power":false}`
 	for _, c := range []struct {
 		config string
-		use    client.Use // empty for a daemon without the route
+		use    client.Use // empty if the daemon can't tell
 		want   []string
 		says   string
 	}{
@@ -213,7 +213,7 @@ func TestDetach(t *testing.T) {
 		{`"force": false`, client.Mounted, nil, "disk 1 is mounted in the guest"},
 		{`"force": true`, client.Mounted, []string{detach}, ""},
 		{`"force": false`, client.Unused, []string{detach}, ""},
-		{`"force": false`, "", []string{detach}, "without a check"},
+		{`"force": false`, "", nil, "find out whether disk 1 is mounted"},
 	} {
 		d := &daemon{answer: func(request string) (any, error) {
 			switch {

@@ -89,7 +89,7 @@ func (w *Fill) PlanRestore(ctx context.Context, vm, name string, q client.Restor
 	w.VM, w.Job = v, Filling{Of: v.Name, Snapshot: name, Start: runs || q.Start || q.Resume, Resume: q.Resume, OtherDisks: q.OtherDisks, patch: w.Job.patch}
 	for i, disk := range v.Spec.Disks {
 		_, _, attached := diskAt(v, i, snapshot.Time(name))
-		allowed := attached || q.OtherDisks == client.OverwriteOtherDisks // an older daemon overwrites every slot that it is given
+		allowed := attached || q.OtherDisks == client.OverwriteOtherDisks
 		if !disk.IsEmpty() && allowed && !stores.ReadOnlyDisk(ctx, disk.Address()) {
 			w.Job.Slots = append(w.Job.Slots, i)
 		}

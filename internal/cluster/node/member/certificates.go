@@ -43,7 +43,7 @@ func (ro *Rotation) certificateInfos(s *registry.Snapshot) ([]client.Certificate
 		case !slices.Contains(heard, h.Name):
 			i.State = "unreachable; the host is updated when it returns"
 		case h.Certificate.Issuer == "":
-			i.State, i.Under = "unknown; the daemon has just joined, or runs an older version", true
+			i.State, i.Under = "unknown; the daemon has not reported its certificate yet", true
 		case h.Certificate.Issuer != issuer:
 			i.State, i.Under = "issued by the previous CA", true
 		case h.Certificate.Trusts != records.Digest(s.Trust.CA):

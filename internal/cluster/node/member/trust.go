@@ -48,7 +48,7 @@ type Rotation struct {
 
 	reconnect chan struct{} // asks this host to disconnect from the cluster and connect again
 
-	upgraded time.Time // since when all machines are up and run release 0.9 or later
+	upgraded time.Time // since when all machines are up and upgraded
 	scrubs   int       // how often this daemon has restarted its member to remove unencrypted secrets
 }
 

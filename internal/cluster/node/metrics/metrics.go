@@ -31,7 +31,7 @@ func newMetric(name, help string, kind prometheus.ValueType, value func(control.
 	return metric{prometheus.NewDesc(name, help, []string{"vm"}, nil), kind, value}
 }
 
-// guest is what a copy tells of its guest; nothing, if it is of an older version.
+// guest is what a copy tells of its guest.
 func guest(s control.Status) control.Guest {
 	if s.Guest == nil {
 		return control.Guest{}

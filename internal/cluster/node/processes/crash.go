@@ -7,7 +7,7 @@ import (
 	"tandem/internal/host/control"
 )
 
-// CrashOf returns what a copy reports about crashes. A copy of an older release reports nothing.
+// CrashOf returns what a copy reports about crashes.
 func CrashOf(s control.Status) control.Crash {
 	if s.Crash == nil {
 		return control.Crash{}
