@@ -28,27 +28,15 @@ package api
 
 import (
 	"bytes"
-	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
+	"sync"
 	"time"
 
 	"tandem/client"
-)
-
-// Document describes all routes, in OpenAPI 3.1. A test of package node holds it and the
-// routes equal.
-var Document = slices.Concat(routesDocument, schemasDocument)
-
-var (
-	//go:embed openapi.yaml
-	routesDocument []byte
-	//go:embed schemas.yaml
-	schemasDocument []byte // it continues the components of openapi.yaml
 )
 
 // bodyTime is how long a body may take to arrive.
@@ -58,6 +46,7 @@ const bodyTime = 30 * time.Second
 type Route struct {
 	Pattern string      // of http.ServeMux
 	Role    client.Role // that is needed
+	Command string      // of tandem, as which the audit trail shows the request; see also audit.Variants
 	Do      Handler
 	Serve   http.HandlerFunc
 	// Inside says how a request would see or change the inside of a guest, or "" if it would not. A route of the
@@ -80,18 +69,16 @@ type Server struct {
 	guard  *http.CrossOriginProtection
 	find   func(id string) (client.Token, bool)
 	note   func(client.AuditEntry)
+
+	document func() []byte
 }
 
 // New returns a Server of routes, and of pages for all that is no route. Find looks up a
 // token; note gets the entries of the audit trail.
 func New(routes []Route, pages http.Handler, find func(id string) (client.Token, bool), note func(client.AuditEntry)) *Server {
-	s := &Server{mux: http.NewServeMux(), guard: http.NewCrossOriginProtection(), find: find, note: note}
-	s.routes = append([]Route{
-		{Pattern: "GET /v1/openapi.yaml", Serve: getDocument},
-		{Pattern: "GET /v1/session", Role: client.View, Do: getSession, Scoped: &ScopeRule{}},
-		{Pattern: "POST /v1/session", Serve: s.postSession},
-		{Pattern: "DELETE /v1/session", Serve: deleteSession},
-	}, routes...)
+	s := &Server{mux: http.NewServeMux(), guard: http.NewCrossOriginProtection(), find: find, note: note,
+		document: sync.OnceValue(func() []byte { return Document(routes) })}
+	s.routes = append(s.ownRoutes(), routes...)
 	for _, r := range s.routes {
 		if r.Destroys {
 			dry := r.dryRun()
@@ -105,6 +92,15 @@ func New(routes []Route, pages http.Handler, find func(id string) (client.Token,
 	})
 	s.mux.Handle("/", pages)
 	return s
+}
+
+func (s *Server) ownRoutes() []Route {
+	return []Route{
+		{Pattern: "GET /v1/openapi.yaml", Serve: s.getDocument},
+		{Pattern: "GET /v1/session", Role: client.View, Do: getSession, Scoped: &ScopeRule{}},
+		{Pattern: "POST /v1/session", Serve: s.postSession},
+		{Pattern: "DELETE /v1/session", Serve: deleteSession},
+	}
 }
 
 // Routes are all that New was given, and the server's own.
@@ -221,9 +217,4 @@ func Tell(w http.ResponseWriter, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(f.Code)
 	json.NewEncoder(w).Encode(p)
-}
-
-func getDocument(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "application/yaml")
-	w.Write(Document)
 }

@@ -19,7 +19,7 @@ func TestAuditedCommandIsTrue(t *testing.T) {
 		{"a stop that was denied is recorded without its body", "PATCH", "/v1/vms/db", "", "set db"},
 	} {
 		request, _ := summarize(httptest.NewRequest(c.method, c.target, nil), []byte(c.body))
-		if got := audit.CommandOf(request); strings.HasPrefix(got, c.wrong) {
+		if got := audit.Variants.Of(request); strings.HasPrefix(got, c.wrong) {
 			t.Errorf("%s: %s %s %s is shown as %q", c.name, c.method, c.target, c.body, got)
 		}
 	}

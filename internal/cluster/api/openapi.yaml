@@ -36,7 +36,6 @@ paths:
     get:
       tags: [access]
       summary: This document
-      x-role: public
       security: []
       responses:
         "200": {description: The document, content: {application/yaml: {schema: {type: string}}}}
@@ -44,27 +43,22 @@ paths:
     get:
       tags: [access]
       summary: Show the caller's identity and role
-      x-role: view
       responses:
         "200": {description: The caller, content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}}
-        default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [access]
       summary: Log a browser in
       description: Sets a cookie that scripts can't read and other sites can't send.
-      x-role: public
       security: []
       requestBody:
         required: true
         content: {application/json: {schema: {type: object, required: [token], properties: {token: {type: string}}}}}
       responses:
         "200": {description: The caller who has logged in, content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [access]
       summary: Log a browser out
       description: The token stays valid; DELETE /v1/tokens/{id} revokes it.
-      x-role: public
       security: []
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -72,18 +66,14 @@ paths:
     get:
       tags: [cluster]
       summary: Show the daemon that answers this request
-      x-role: view
       responses:
         "200": {description: The daemon, content: {application/json: {schema: {$ref: "#/components/schemas/Info"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/metrics:
     get:
       tags: [cluster]
       summary: Metrics of this host and of the copies on it, for Prometheus
-      x-role: view
       responses:
         "200": {description: The metrics, content: {text/plain: {schema: {type: string}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/stream:
     get:
       tags: [stream]
@@ -95,7 +85,6 @@ paths:
         If they are no longer available, the reader gets `reset` and must reload GET /v1/info, /v1/nodes and /v1/vms.
         New readers and readers that fall behind also get `reset`. A reader that reads nothing for ten seconds is
         disconnected.
-      x-role: view
       parameters:
         - {name: Last-Event-ID, in: header, schema: {type: string}}
       responses:
@@ -111,62 +100,48 @@ paths:
                   - $ref: "#/components/schemas/Gone"
                   - $ref: "#/components/schemas/VMEvent"
                   - $ref: "#/components/schemas/Tick"
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/init:
     post:
       tags: [cluster]
       summary: Create a cluster with this host as its first member
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/InitRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/JoinToken"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/join:
     post:
       tags: [cluster]
       summary: Join this host to a cluster
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/JoinRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/token:
     post:
       tags: [cluster]
       summary: Create a join token that is valid for one day
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/JoinToken"}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [cluster]
       summary: Revoke all join tokens
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/confirm:
     post:
       tags: [cluster]
       summary: Accept an etcd that was wiped, or restored from a backup
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/options:
     get:
       tags: [cluster]
       summary: The settings of the cluster
-      x-role: view
       responses:
         "200":
           description: The settings
           content: {application/json: {schema: {$ref: "#/components/schemas/ClusterOptions"}}}
-        default: {$ref: "#/components/responses/Problem"}
     patch:
       tags: [cluster]
       summary: Change the settings of the cluster that are given
-      x-role: admin
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/ClusterOptions"}}}
@@ -174,12 +149,10 @@ paths:
         "200":
           description: The new settings
           content: {application/json: {schema: {$ref: "#/components/schemas/ClusterOptions"}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/fence-devices:
     get:
       tags: [cluster]
       summary: List the fence devices, without their secrets
-      x-role: admin
       responses:
         "200":
           description: The devices
@@ -196,14 +169,12 @@ paths:
                     tested: {type: string, format: date-time}
                     seconds: {type: number, description: how long it took in its test to confirm that the server is off}
                     trouble: {type: string, description: why it would not be used now}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/fence-devices/{name}:
     parameters:
       - {name: name, in: path, required: true, description: the server that the device switches, schema: {type: string}}
     put:
       tags: [cluster]
       summary: Add or replace the fence device of a server
-      x-role: admin
       requestBody:
         required: true
         content:
@@ -215,31 +186,25 @@ paths:
                 options: {type: object, additionalProperties: {type: string}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [cluster]
       summary: Remove the fence device of a server
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/fence-devices/{name}/test:
     parameters:
       - {name: name, in: path, required: true, schema: {type: string}}
     post:
       tags: [cluster]
       summary: Switch the other server off and on, after it was evacuated
-      x-role: admin
       responses:
         "200":
           description: The task
           content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/addresses:
     get:
       tags: [cluster]
       summary: List the addresses of all routed cards, where they arrive, and their agents without secrets
-      x-role: admin
       responses:
         "200":
           description: The addresses
@@ -260,36 +225,30 @@ paths:
                     primary: {type: string, description: the server}
                     arrival: {type: string, description: "here, moving, elsewhere, awaited or unproven; missing unless the primary's server reports on it"}
                     trouble: {type: string, description: what is wrong with the agent}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/address-agent:
     parameters:
       - {name: name, in: path, required: true, schema: {type: string}}
     put:
       tags: [cluster]
       summary: Add or replace the agent that moves a routed address at a provider
-      x-role: admin
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/AddressAgent"}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [cluster]
       summary: Remove the agent of a routed address
-      x-role: admin
       parameters:
         - {name: address, in: query, description: needed if the VM has more than one agent, schema: {type: string}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/address-agent/test:
     parameters:
       - {name: name, in: path, required: true, schema: {type: string}}
     post:
       tags: [cluster]
       summary: Run the action validate-all of a VM's agents on all servers
-      x-role: admin
       responses:
         "200":
           description: The outcome for each address and server
@@ -303,12 +262,10 @@ paths:
                     address: {type: string}
                     server: {type: string}
                     trouble: {type: string, description: missing if the agent has passed}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/dead:
     post:
       tags: [cluster]
       summary: Confirm that machines are off, and do all the steps that let their VMs continue
-      x-role: admin
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/DeadRequest"}}}
@@ -316,12 +273,10 @@ paths:
         "200":
           description: What was done, or would be
           content: {application/json: {schema: {$ref: "#/components/schemas/Rescue"}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/succeed:
     post:
       tags: [cluster]
       summary: Make this cluster the successor of those in a cluster backup, before its VMs are restored
-      x-role: admin
       requestBody:
         required: true
         content:
@@ -341,12 +296,10 @@ paths:
                 properties:
                   rejoin: {type: array, items: {type: string}, description: "they know this host, and join by themselves"}
                   strangers: {type: array, items: {type: string}, description: they don't}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/continue:
     post:
       tags: [cluster]
       summary: Confirm that machines are off, so that this server continues without a quorum
-      x-role: admin
       requestBody:
         required: true
         content:
@@ -370,39 +323,31 @@ paths:
                     type: array
                     description: VMs whose disks on this server may be old, and which need start-stale
                     items: {type: object, properties: {vm: {type: string}, host: {type: string}, written: {type: string, format: date-time}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/shutdown:
     post:
       tags: [cluster]
       summary: Shut all guests down in order, until a server boots or POST /v1/cluster/start
       description: It answers when the guests are off. Without a quorum it reaches only this host's guests.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ShutdownRequest"}}}}
       responses:
         "200": {description: The outcomes, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/VMOutcome"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/start:
     post:
       tags: [cluster]
       summary: Start the VMs of the last shutdown of the cluster, in order
-      x-role: operate
       responses:
         "200": {description: Their names, content: {application/json: {schema: {type: array, items: {type: string}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/here/prepare-reboot:
     post:
       tags: [nodes]
       summary: Move the VMs of the host that answers to other hosts, and shut down those that can't move
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ShutdownRequest"}}}}
       responses:
         "200": {description: The outcomes, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/VMOutcome"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/notifications:
     get:
       tags: [cluster]
       summary: List the targets of notifications, without their secrets
-      x-role: admin
       responses:
         "200":
           description: The targets
@@ -424,13 +369,11 @@ paths:
                     remind_seconds: {type: integer}
                     monthly_report: {type: boolean}
                     every_seconds: {type: integer, description: "the period of a heartbeat; other targets lack it"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/audit:
     get:
       tags: [cluster]
       summary: List who has done what
       description: A server answers from its own copy of the audit trail, also without a quorum.
-      x-role: admin
       parameters:
         - {name: vm, in: query, schema: {type: string}}
         - {name: by, in: query, description: a part of the sender's name, schema: {type: string}}
@@ -440,15 +383,12 @@ paths:
         - {name: limit, in: query, schema: {type: integer, default: 100, maximum: 10000}}
       responses:
         "200": {description: "The newest entries that match, oldest first.", content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/AuditEntry"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/mutes:
     get:
       tags: [cluster]
       summary: List the mutes
-      x-role: view
       responses:
         "200": {description: "The mutes, also those whose conditions are absent.", content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Mute"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/mutes/{id}:
     parameters:
       - {name: id, in: path, required: true, description: "the ID of a condition, KIND:VM, KIND, or the name of a VM", schema: {type: string}}
@@ -456,25 +396,20 @@ paths:
       tags: [cluster]
       summary: Mute a condition
       description: A condition of a VM or a host that is absent can be muted only for a time.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/MuteRequest"}}}}
       responses:
         "200": {description: The mute., content: {application/json: {schema: {$ref: "#/components/schemas/Mute"}}}}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [cluster]
       summary: End a mute
-      x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/notifications/{name}:
     parameters:
       - {name: name, in: path, required: true, schema: {type: string}}
     put:
       tags: [cluster]
       summary: Add or replace a target of notifications
-      x-role: admin
       requestBody:
         required: true
         content:
@@ -494,163 +429,128 @@ paths:
                 every_seconds: {type: integer, description: "the period of the heartbeat: 10 to 86400. Default: 60"}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [cluster]
       summary: Remove a target of notifications
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/notifications/{name}/test:
     parameters:
       - {name: name, in: path, required: true, schema: {type: string}}
     post:
       tags: [cluster]
       summary: Send a test message or a heartbeat from this host
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/leave:
     post:
       tags: [cluster]
       summary: Make this host forget its cluster, and keep its disks and snapshots
       parameters: [{$ref: "#/components/parameters/force"}]
       description: The answer means that the order is stored. The daemon then closes its connections and starts afresh. The host has left when /v1/info on its socket has no name.
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/here/accept-drive:
     post:
       tags: [nodes]
       summary: Let this host keep replicated disks in their directory although its drive is no longer mounted
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/backup:
     get:
       tags: [cluster]
       summary: Export the definitions of the cluster's VMs and API tokens
-      x-role: admin
       parameters:
         - {name: seal_to, in: query, schema: {type: string}, description: "include the secrets, encrypted with HPKE to this X25519 public key, which is in Base64 for URLs without padding"}
       responses:
         "200": {description: The backup, content: {application/json: {schema: {$ref: "#/components/schemas/Backup"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/restore:
     post:
       tags: [cluster]
       summary: Recreate one VM or one API token from a cluster backup
       description: If a store reserves a disk for the old cluster's VM, the disk is freed, unless it is still in use.
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/RestoreRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/certificates:
     get:
       tags: [cluster]
       summary: Certificates of the cluster's CA and of all hosts
-      x-role: view
       responses:
         "200": {description: The certificates, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Certificate"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/certificates/rotate:
     post:
       tags: [cluster]
       summary: Give the cluster a new CA, and hosts and VMs new certificates
       description: The rotation is complete when no certificate is `rotating` any more.
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/tokens:
     get:
       tags: [access]
       summary: List the API tokens, without their secrets
-      x-role: admin
       responses:
         "200": {description: The tokens, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Token"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [access]
       summary: Create an API token
       description: The token appears only in this response. The cluster stores only its hash.
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/TokenRequest"}}}}
       responses:
         "200": {description: The token, content: {application/json: {schema: {$ref: "#/components/schemas/MadeToken"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/tokens/{id}:
     parameters: [{name: id, in: path, required: true, schema: {type: string}}]
     delete:
       tags: [access]
       summary: Revoke a token
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/nodes:
     get:
       tags: [nodes]
       summary: List the hosts
-      x-role: view
       responses:
         "200": {description: The hosts, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Node"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/nodes/{name}:
     parameters: [{$ref: "#/components/parameters/name"}]
     patch:
       tags: [nodes]
       summary: Evacuate, cordon or restore a host, or declare it dead
       description: Declaring a host dead needs the role admin.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NodeChange"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [nodes]
       summary: Permanently remove a host that is offline
       description: The remaining hosts get a new CA.
-      x-role: admin
       parameters:
         - {name: revoke, in: query, schema: {type: string, enum: ["yes"]}, description: Remove the host even if it is online because its key was stolen}
         - {name: force, in: query, schema: {type: string, enum: ["yes"]}, description: Remove the host even if it has the only copy of a disk or snapshot}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/nodes/{name}/only-copies:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [nodes]
       summary: List the disks and snapshots that would be lost with a host
-      x-role: view
       responses:
         "200": {description: The data, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/OnlyCopy"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/nodes/{name}/evacuation-gaps:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [nodes]
       summary: List the VMs whose protection an evacuation would interrupt
-      x-role: view
       parameters:
         - {name: force, in: query, schema: {type: boolean}, description: Ask about a forced evacuation}
       responses:
         "200": {description: The VMs, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Gap"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms:
     get:
       tags: [vms]
       summary: List the VMs
-      x-role: view
       responses:
         "200": {description: The VMs, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/VM"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [vms]
       summary: Create a VM
@@ -659,127 +559,101 @@ paths:
         This needs the role admin, because the spec names files on the hosts, which the daemons read as root. A disk that
         belongs to another VM is refused, unless both VMs name it with the option `,writers=many`. The same check applies
         when a disk is attached or moved, and when a VM is started.
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/CreateRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/here/vms:
     get:
       tags: [vms]
       summary: List the VMs that have a copy on this host
       description: The daemon answers from its own observations, even without etcd. A VM's spec may then be empty.
-      x-role: view
       responses:
         "200": {description: The VMs, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/VM"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
       summary: Show one VM
-      x-role: view
       responses:
         "200": {description: The VM, content: {application/json: {schema: {$ref: "#/components/schemas/VM"}}}}
-        default: {$ref: "#/components/responses/Problem"}
     patch:
       tags: [vms]
       summary: Start or stop a VM, enable or disable FT, change its size
-      x-role: operate
       parameters: [{$ref: "#/components/parameters/force"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VMChange"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
       summary: Stop and delete a VM; its disks are kept unless disks=delete is given
-      x-role: admin
       parameters: [{name: disks, in: query, schema: {type: string, enum: [keep, delete]}, description: delete removes its replicated disks from all hosts}, {$ref: "#/components/parameters/force"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/wait:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
       summary: Wait until a VM is in a state
       description: After the timeout the answer is 409 with the code not-yet. It is 409 with filling-failed if the VM's disks could not be filled.
-      x-role: view
       parameters:
         - {name: for, in: query, required: true, schema: {type: string, enum: [filled, running, protected, paired, "off", gone]}}
         - {name: timeout, in: query, schema: {type: string, default: 30s}, description: at most 10m}
       responses:
         "200": {description: "The VM, or an empty object if it is gone", content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/VM"}, {type: object}]}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/images:
     get:
       tags: [nodes]
       summary: List the named images of each host that answers
-      x-role: view
       responses:
         "200": {description: The images, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Image"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/tasks:
     get:
       tags: [tasks]
       summary: List the running tasks and those of the last seven days, the oldest first
-      x-role: view
       parameters:
         - {name: vm, in: query, schema: {type: string}, description: only the tasks of this VM}
       responses:
         "200": {description: The tasks, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Task"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/tasks/{id}:
     parameters: [{name: id, in: path, required: true, schema: {type: string}}]
     get:
       tags: [tasks]
       summary: Show a task
-      x-role: view
       responses:
         "200": {description: The task, content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/tasks/{id}/wait:
     parameters: [{name: id, in: path, required: true, schema: {type: string}}]
     get:
       tags: [tasks]
       summary: Wait until a task has ended
       description: Its state then says how. After the timeout the answer is 409 with the code not-yet.
-      x-role: view
       parameters:
         - {name: timeout, in: query, schema: {type: string, default: 30s}, description: at most 10m}
       responses:
         "200": {description: The task, content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/tasks/{id}/cancel:
     parameters: [{name: id, in: path, required: true, schema: {type: string}}]
     post:
       tags: [tasks]
       summary: Have a task undone
       description: This needs the role that the task names, and does not wait. The answer is 409 if the task has committed or ended.
-      x-role: operate
       responses:
         "200": {description: The task, content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/events:
     get:
       tags: [vms]
       summary: Outages of hosts, witnesses, etcd, stores, switches, bridges and disks, the oldest first
       description: The last 200 events. Each outage has one at its start and one at its end.
-      x-role: view
       responses:
         "200": {description: The events, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Event"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/events:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
       summary: List a VM's events, the oldest first
       description: The last 200 events. They remain available after the VM is deleted.
-      x-role: view
       responses:
         "200": {description: The events, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Event"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/samples:
     parameters:
       - $ref: "#/components/parameters/name"
@@ -787,10 +661,8 @@ paths:
     get:
       tags: [vms]
       summary: Get a VM's measurements of the last five minutes
-      x-role: view
       responses:
         "200": {description: The samples, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Sample"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/history:
     parameters:
       - $ref: "#/components/parameters/name"
@@ -802,10 +674,8 @@ paths:
       description: |
         Every host keeps the history of all VMs: one day at a resolution of a minute, and 31 days at a resolution of an
         hour. Measurements are added at the end of each minute. The history is deleted with the VM.
-      x-role: view
       responses:
         "200": {description: The history, content: {application/json: {schema: {$ref: "#/components/schemas/History"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/report:
     parameters:
       - {name: vm, in: query, description: "default: all", schema: {type: string}}
@@ -815,20 +685,16 @@ paths:
       tags: [vms]
       summary: Get the availability of the VMs, with their outages and pauses
       description: The cluster keeps five years. Months and days are those of the daemon's time zone.
-      x-role: view
       responses:
         "200": {description: The report, content: {application/json: {schema: {$ref: "#/components/schemas/Report"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/outages:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Add a part of a cluster backup to a VM's record of outages
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/OutagesRequest"}}}}
       responses:
         "200": {description: It was added}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/console:
     parameters:
       - $ref: "#/components/parameters/name"
@@ -840,10 +706,8 @@ paths:
         Upgrade the connection to `websocket` (text and binary messages both carry raw bytes) or to `tandem-console` (a raw
         byte stream). The connection closes when the primary ends; reconnect to reach the new primary. Many guests offer
         a root shell on the console, so a token with `no_console` is refused.
-      x-role: operate
       responses:
         "101": {description: The console}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/screen:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
@@ -853,20 +717,16 @@ paths:
         Upgrade the connection as for the console. It then carries the screen stream, which docs/reference/api.md specifies. The
         connection closes when the primary ends; reconnect to reach the new primary. Only a VM that boots through
         firmware has a screen. A token with `no_console` is refused.
-      x-role: operate
       responses:
         "101": {description: The screen stream}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/screenshot:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
       summary: Get what a VM's screen shows
       description: Only a VM that boots through firmware has a screen. A token with `no_console` is refused.
-      x-role: operate
       responses:
         "200": {description: The picture, content: {image/png: {schema: {type: string, format: binary}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/recording:
     parameters:
       - $ref: "#/components/parameters/name"
@@ -878,56 +738,46 @@ paths:
         Upgrade the connection as for the console. The primary's host starts a passive copy of the VM, and the connection
         carries its snapshot and its log, as docs/reference/api.md specifies. Close the connection to stop. The stream holds
         the guest's memory, so a token with `no_console` is refused.
-      x-role: operate
       responses:
         "101": {description: The recorder's stream}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/move:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Move a copy to another host (live migration)
       description: The move has succeeded when the VM's `move` has `done`, and has failed when it has `over`.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/MoveRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/move-gaps:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
       summary: Show whether a move would interrupt the VM's protection
-      x-role: view
       parameters:
         - {name: role, in: query, required: true, schema: {type: string, enum: [primary, backup]}}
         - {name: to, in: query, required: true, schema: {type: string}, description: A node}
         - {name: from, in: query, schema: {type: string}, description: The host of the backup to move}
       responses:
         "200": {description: An empty list if it would not, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Gap"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/resize:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Grow a disk of a VM
       description: Returns when the guest has been notified. A disk cannot shrink.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ResizeRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/memory:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Ask a guest to use only part of its memory (ballooning)
       description: The guest returns as much memory as it can spare. A VM that is off gets the request when it starts.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/MemoryRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/attach:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
@@ -935,11 +785,9 @@ paths:
       tags: [vms]
       summary: Attach a disk to an empty drive of a VM, running or not
       description: Returns when the guest has been notified. The disk stays attached after a failover.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/AttachRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/detach:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
@@ -947,11 +795,9 @@ paths:
       tags: [vms]
       summary: Detach a disk from a VM, running or not
       description: The data on the disk is kept. A disk that the guest may be using needs `force`.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/DetachRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/disk-use:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
@@ -959,51 +805,41 @@ paths:
       summary: Show whether the guest can do without a disk
       description: Ask this before you detach a disk from a running VM. The primary's host reads the disk's file systems.
       parameters: [{name: slot, in: query, required: true, schema: {type: integer}, description: Number of the disk; the first one is 0.}]
-      x-role: operate
       responses:
         "200": {description: The use, content: {application/json: {schema: {$ref: "#/components/schemas/DiskUse"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/link:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
       tags: [vms]
       summary: Take the link of a network card down, or bring it up
       description: The VM may be running or off. Its spec has the option link=down for as long as the link is down.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LinkRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/cdrom:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
       tags: [vms]
       summary: Put an ISO image into the CD-ROM drive of a VM, running or not
       description: The image replaces the one in the drive. Returns when the VM's hosts have a copy of it and the guest can see it.
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/InsertRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
       summary: Empty the CD-ROM drive of a VM, running or not
       description: The image is taken out even if the guest has locked the drive.
       parameters: [{name: drive, in: query, schema: {type: integer}, description: "0, which is the default, or 1 for the second drive"}]
-      x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/disk-move:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
       summary: Show the progress of the latest disk move
       description: The current primary answers. The status is 404 if it has neither started a move nor taken one over.
-      x-role: view
       responses:
         "200": {description: The move, content: {application/json: {schema: {$ref: "#/components/schemas/DiskMove"}}}}
-        default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [vms]
       summary: Move a disk of a running VM to other storage
@@ -1011,46 +847,36 @@ paths:
       description: |
         Returns when the move has started. The disk is copied while the guest uses it, and then the VM's definition names
         the new disk. A new disk that has data needs `force`.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/DiskMoveRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
       summary: Cancel a disk move that is still copying
-      x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/verify:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Compare and repair the copies of a running VM's replicated disks
       description: The VM's verification field shows the progress and the result. The field use needs the role admin.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VerifyRequest"}}}}
       responses:
         "200": {description: The state before this verification, content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
       summary: Abort the verification that is in progress
-      x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/verify-schedule:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
       tags: [vms]
       summary: Change how often a VM's replicated disks are verified
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VerifyScheduleRequest"}}}}
       responses:
         "200": {description: The new schedule, content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/snapshots:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
@@ -1058,18 +884,14 @@ paths:
       tags: [vms]
       summary: List the snapshots of a VM
       description: Lists the snapshots on all reachable hosts, the oldest first. It includes a snapshot that is being taken, or the latest one if that failed.
-      x-role: view
       responses:
         "200": {description: The snapshots, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Snapshot"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [vms]
       summary: Take a snapshot of a running VM
       description: Returns when the snapshot has started. It is complete when the list shows the state `whole`.
-      x-role: operate
       responses:
         "200": {description: The name of the snapshot, content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/snapshots/{snapshot}:
     parameters:
       - {$ref: "#/components/parameters/name"}
@@ -1078,10 +900,8 @@ paths:
       tags: [vms]
       summary: Delete a snapshot
       parameters: [{$ref: "#/components/parameters/force"}]
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/snapshots/{snapshot}/restore:
     parameters:
       - {$ref: "#/components/parameters/name"}
@@ -1093,11 +913,9 @@ paths:
       description: |
         Returns when the restore has started. The VM's `filling` shows the progress, and is absent afterwards. Everything
         written since the snapshot is lost, which needs `force` or `stop`. A running VM needs `stop`, or the status is 409; it is started again afterwards.
-      x-role: admin
       requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/RestoreSnapshotRequest"}}}}
       responses:
         "200": {description: The VM's definition}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/snapshots/{snapshot}/export:
     parameters:
       - {$ref: "#/components/parameters/name"}
@@ -1108,12 +926,10 @@ paths:
       description: |
         The stream has the snapshot, the definition of its VM and the files that the VM boots. If the export fails after it
         has begun, the connection is closed before the stream ends.
-      x-role: admin
       parameters:
         - {name: memory, in: query, description: "`no` leaves out the guest's memory.", schema: {type: string, enum: ["yes", "no"]}}
       responses:
         "200": {description: The stream, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/snapshots/import:
     post:
       tags: [vms]
@@ -1121,7 +937,6 @@ paths:
       description: |
         Returns when the snapshot is stored. A new VM's `filling` shows the progress of its disks. An existing VM is not changed,
         and the answer is 409 if a parameter other than `name` is given for it. 507 if the snapshot does not fit.
-      x-role: admin
       parameters:
         - {name: name, in: query, description: The name of the VM. The default is its original name., schema: {type: string}}
         - {name: disk, in: query, description: "`replicated` (the default) or the address of a disk to be made, for each disk in order.", schema: {type: array, items: {type: string}}}
@@ -1131,80 +946,65 @@ paths:
       requestBody: {required: true, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
       responses:
         "200": {description: The result of the import, content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/archives:
     get:
       tags: [archives]
       summary: List the archives, without their secrets
-      x-role: view
       responses:
         "200": {description: The archives, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Archive"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [archives]
       summary: Add an archive, or change its credentials
       description: The archive is created if the address has none. The answer has its key until that is confirmed.
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ArchiveRequest"}}}}
       responses:
         "200": {description: The archive, content: {application/json: {schema: {$ref: "#/components/schemas/Archive"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/archives/{name}:
     parameters: [{$ref: "#/components/parameters/name"}]
     delete:
       tags: [archives]
       summary: Make the cluster forget an archive
       description: Its content stays. 409 while a VM writes to it, or if it has history and its key is not confirmed.
-      x-role: admin
       parameters: [{$ref: "#/components/parameters/force"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/archives/{name}/confirm:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [archives]
       summary: Show that the key of an archive is kept outside the cluster
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {type: object, required: [key], properties: {key: {type: string}}}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/archives/{name}/vms:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [archives]
       summary: List the VMs of which an archive has a history
-      x-role: view
       parameters:
         - {$ref: "#/components/parameters/asOf"}
       responses:
         "200": {description: Their names, content: {application/json: {schema: {type: array, items: {type: string}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [archives]
       summary: List the times to which a VM can be rewound
       description: The VM need not exist any more. That is also true for the other routes of its archive.
-      x-role: view
       parameters:
         - {$ref: "#/components/parameters/archive"}
         - {$ref: "#/components/parameters/asOf"}
         - {name: refresh, in: query, description: "List all objects again, and not only the new ones.", schema: {type: boolean}}
       responses:
         "200": {description: The history, content: {application/json: {schema: {$ref: "#/components/schemas/Timeline"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/verify:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [archives]
       summary: Begin to rehearse the restore of a VM
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Moment"}}}}
       responses:
         "200": {description: The job, content: {application/json: {schema: {$ref: "#/components/schemas/ArchiveJob"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/jobs/{id}:
     parameters:
       - {$ref: "#/components/parameters/name"}
@@ -1213,17 +1013,14 @@ paths:
       tags: [archives]
       summary: Show how far a rewind or a rehearsal is
       description: Ask the host that has begun it.
-      x-role: view
       responses:
         "200": {description: The job, content: {application/json: {schema: {$ref: "#/components/schemas/ArchiveJob"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/file:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [archives]
       summary: Get a guest's file as it was at a moment
       description: "For a directory, the answer has the header `Tandem-Directory: yes` and one name in each line. 422 if the guest had no such file."
-      x-role: admin
       parameters:
         - {$ref: "#/components/parameters/archive"}
         - {$ref: "#/components/parameters/branch"}
@@ -1235,14 +1032,12 @@ paths:
         - {name: escaped, in: query, description: "The path is spelled as in a listing. Otherwise its bytes are tried first.", schema: {type: boolean}}
       responses:
         "200": {description: The file, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/listing:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [archives]
       summary: List a guest's directory as it was at a moment
       description: A moment with a `time` stays open for five minutes, so that further listings, files and tars of it need no replay.
-      x-role: admin
       parameters:
         - {$ref: "#/components/parameters/archive"}
         - {$ref: "#/components/parameters/branch"}
@@ -1254,14 +1049,12 @@ paths:
         - {name: escaped, in: query, description: "The path is spelled as in a listing. Otherwise its bytes are tried first.", schema: {type: boolean}}
       responses:
         "200": {description: The listing, content: {application/json: {schema: {$ref: "#/components/schemas/GuestListing"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/tar:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [archives]
       summary: Get a guest's directory as a tar
       description: If a file can't be read, or may not be what the guest saw, the tar ends with `tandem-warnings.txt`.
-      x-role: admin
       parameters:
         - {$ref: "#/components/parameters/archive"}
         - {$ref: "#/components/parameters/branch"}
@@ -1274,7 +1067,6 @@ paths:
         - {name: privileged, in: query, description: "Keep devices, set-uid and set-gid bits, and all extended attributes.", schema: {type: boolean}}
       responses:
         "200": {description: The tar, content: {application/x-tar: {schema: {type: string, format: binary}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/put-back:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
@@ -1283,11 +1075,9 @@ paths:
       description: >-
         The answer comes when the task has ended, and has an `error` if that has failed. The task continues without the request.
         This needs the rights of the console. With `archive` or `as_of`, or for a moment on another VM's branch, it needs the role admin.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/PutBackRequest"}}}}
       responses:
         "200": {description: What was done, content: {application/json: {schema: {$ref: "#/components/schemas/PutBackReport"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/files:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
@@ -1298,7 +1088,6 @@ paths:
         is a line of JSON with an `op` (`stat`, `list`, `ranges` or `read`), a `path` spelled as in a listing, and optionally `follow`, `xattrs`, `offset`
         and `length`. The answer is a line with a `refusal`, or with the numbers of the `files` that follow as further lines and of the `bytes` after those.
         The bytes of `ranges` are the offset and the length of each part that is no hole, as little-endian numbers of 8 bytes.
-      x-role: admin
       parameters:
         - {$ref: "#/components/parameters/archive"}
         - {$ref: "#/components/parameters/branch"}
@@ -1309,13 +1098,11 @@ paths:
         - {name: task, in: query, description: The ID for the task., schema: {type: string}}
       responses:
         "101": {description: The connection}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/recording:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [archives]
       summary: Get a recording of a stretch of a VM's history
-      x-role: admin
       parameters:
         - {$ref: "#/components/parameters/archive"}
         - {$ref: "#/components/parameters/branch"}
@@ -1324,13 +1111,11 @@ paths:
         - {name: until, in: query, required: true, schema: {type: string, format: date-time}}
       responses:
         "200": {description: The recording, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/versions:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [archives]
       summary: List the seconds at which a guest's file or directory changed
-      x-role: admin
       parameters:
         - {$ref: "#/components/parameters/archive"}
         - {$ref: "#/components/parameters/branch"}
@@ -1341,7 +1126,6 @@ paths:
         - {name: disk, in: query, description: The only disk to look at., schema: {type: integer}}
       responses:
         "200": {description: The first state and each change, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/FileVersion"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/search:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
@@ -1354,7 +1138,6 @@ paths:
         guest's `address`, and then SSH again. There a channel of the type `port`, with the data `{"to": "ADDRESS:PORT"}`, is a TCP connection to the guest,
         and one of the type `console` is its console.
         The global request `exec` runs its data with the guest's shell, `running` asks whether the guest is on, and `end` ends the copy.
-      x-role: admin
       parameters:
         - {$ref: "#/components/parameters/archive"}
         - {$ref: "#/components/parameters/branch"}
@@ -1362,18 +1145,15 @@ paths:
         - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
       responses:
         "101": {description: The connection of the search}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/rewind:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [archives]
       summary: Begin to make a VM as it was at a moment
       description: To restore a VM on a new cluster, add its archive, and give its own name as `as`.
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/RewindRequest"}}}}
       responses:
         "200": {description: The job, content: {application/json: {schema: {$ref: "#/components/schemas/ArchiveJob"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/clone:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
@@ -1381,146 +1161,116 @@ paths:
       tags: [vms]
       summary: Create a new VM from this one, with its own disks
       description: Returns when copying has started. The new VM's `filling` shows the progress, and is absent once the disks are complete.
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/CloneRequest"}}}}
       responses:
         "200": {description: The new VM's definition}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/schedule:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
       tags: [vms]
       summary: Take snapshots of a VM at regular intervals, and delete old ones
       description: The VM's `schedule` field shows the schedule.
-      x-role: admin
       parameters: [{$ref: "#/components/parameters/force"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ScheduleRequest"}}}}
       responses:
         "200": {description: The schedule, content: {application/json: {schema: {$ref: "#/components/schemas/Schedule"}}}}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
       summary: Remove a VM's snapshot schedule
       description: Existing snapshots are kept.
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/pin:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Make a VM boot the current version of its image, kernel, initrd and firmware from its next start
-      x-role: admin
       requestBody: {content: {application/json: {schema: {type: object, properties: {image: {type: string, description: another image to boot}}}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/template:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
       tags: [vms]
       summary: Turn a stopped VM into a template, or a template back into a VM
       description: A template cannot be started. It serves as the source of clones.
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/TemplateRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/accept:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Accept the answers of a VM that stay unknown
       description: Their conditions are muted until they end, and no longer cost the VM its status. The request is refused if there are none.
-      x-role: operate
       responses:
         "200": {description: The answers that were accepted., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Answer"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/secrets:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
       summary: List the names of the secrets for a VM's checks
-      x-role: view
       responses:
         "200": {description: The names. Only an encrypted cluster backup has the values., content: {application/json: {schema: {type: array, items: {type: string}}}}}
-        default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [vms]
       summary: Add or replace a secret
       description: It needs the rights of the console.
-      x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SecretRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
       summary: Remove a secret that no check uses
-      x-role: operate
       parameters:
         - {name: secret, in: query, required: true, schema: {type: string}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/start-stale:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Start a VM from a stale copy of its replicated disks
       description: Without accept_loss nothing is done, and the error (409) says what would be lost.
-      x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/StaleStartRequest"}}}}
       responses:
         "200": {description: The VM is starting., content: {application/json: {schema: {$ref: "#/components/schemas/StaleStart"}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/disks:
     get:
       tags: [vms]
       summary: List each host's copies of replicated disks, including those that no VM uses
-      x-role: view
       responses:
         "200": {description: The copies., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/ReplicatedFile"}}}}}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/disks/{disk}:
     parameters: [{name: disk, in: path, required: true, schema: {type: string}, description: "replicated:ID"}]
     delete:
       tags: [vms]
       summary: Delete all copies of a replicated disk that is in no drive
       parameters: [{$ref: "#/components/parameters/force"}]
-      x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/reset:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Press the reset button
-      x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/test-failover:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Kill the primary of a protected VM, so that its backup takes over
-      x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/shutdown:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
       summary: Press the power button, which asks the guest to shut down
       description: Returns when the button has been pressed. The guest has powered off when the VM's `status` ends in `not running`. The request is refused if the guest has no driver for the button.
-      x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
-        default: {$ref: "#/components/responses/Problem"}
 components:
   securitySchemes:
     token: {type: http, scheme: bearer}

@@ -3,6 +3,7 @@
 package audit
 
 import (
+	"slices"
 	"testing"
 
 	"tandem/client"
@@ -10,6 +11,7 @@ import (
 
 // A request reads as its command, and keeps all its other arguments. A value can't choose the command.
 func TestCommandOf(t *testing.T) {
+	table := slices.Concat(Variants, Commands{{"POST /v1/cluster/continue", "", "cluster dead"}, {"POST /v1/vms/{name}/snapshots/{snapshot}/restore", "", "snapshot restore"}})
 	for request, want := range map[string]string{
 		`POST /v1/cluster/dead dry_run=true off="[a]"`:    `cluster dead --dry-run (off="[a]")`,
 		`POST /v1/cluster/continue off="[a w]"`:           `cluster dead (off="[a w]")`,
@@ -25,7 +27,7 @@ func TestCommandOf(t *testing.T) {
 		"POST /v1/vms/db/nothing":                         "",
 		"":                                                "",
 	} {
-		if got := CommandOf(request); got != want {
+		if got := table.Of(request); got != want {
 			t.Errorf("%s reads as %q, want %q", request, got, want)
 		}
 	}

@@ -100,7 +100,7 @@ func changingRoutes(t *testing.T) (list []string) {
 	var document struct {
 		Paths map[string]map[string]yaml.Node
 	}
-	if err := yaml.Unmarshal(api.Document, &document); err != nil {
+	if err := yaml.Unmarshal(api.Document(unstarted(t).routes()), &document); err != nil {
 		t.Fatal(err)
 	}
 	for path, methods := range document.Paths {

@@ -13,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,7 +23,6 @@ import (
 	"tandem/client"
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/audit"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/recordstest"
 )
@@ -42,7 +40,7 @@ func readDocument(t *testing.T) (d document) {
 	var raw struct {
 		Paths map[string]map[string]yaml.Node
 	}
-	if err := yaml.Unmarshal(api.Document, &raw); err != nil {
+	if err := yaml.Unmarshal(api.Document(unstarted(t).routes()), &raw); err != nil {
 		t.Fatal(err)
 	}
 	for _, item := range raw.Paths {
@@ -87,21 +85,18 @@ func TestDocument(t *testing.T) {
 
 // The audit trail can show each request that it records as a command, and has no row for a route that is gone.
 func TestAuditedRoutesHaveCommands(t *testing.T) {
-	audited, named := map[string]bool{}, map[string]bool{}
-	for _, r := range unstarted(t).routes() {
-		if r.AuditKind() != "" {
-			audited[regexp.MustCompile(`\{\w+\}`).ReplaceAllString(r.Pattern, "*")] = true
-		}
+	routes, named := unstarted(t).routes(), map[string]bool{}
+	for _, c := range AuditCommands(routes) {
+		named[c.Route] = true
 	}
-	for _, c := range audit.Commands {
-		if named[c.Route] = true; !audited[c.Route] {
-			t.Errorf("audit.Commands has %s, which is not an audited route", c.Route)
+	for _, r := range routes {
+		if audited := r.AuditKind() != ""; audited != named[r.Pattern] {
+			t.Errorf("%s: audited is %v, but it has a command: %v", r.Pattern, audited, !audited)
 		}
+		delete(named, r.Pattern)
 	}
-	for route := range audited {
-		if !named[route] {
-			t.Errorf("audit.Commands lacks %s", route)
-		}
+	if len(named) > 0 {
+		t.Errorf("audit.Variants has routes that are gone: %v", named)
 	}
 }
 

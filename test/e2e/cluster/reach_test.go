@@ -22,6 +22,8 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node"
+	"tandem/internal/cluster/node/local"
 	"tandem/internal/host/isolated"
 	"tandem/test/lab"
 )
@@ -141,7 +143,7 @@ func reachRows(l *lab.Lab, archiveKey string) map[string]func(party) results {
 // apiRoutes returns the routes by role. A test of package node holds the document and the routes equal.
 func apiRoutes(l *lab.Lab) map[string][]string {
 	var document struct{ Paths map[string]map[string]any }
-	l.Must(yaml.Unmarshal(api.Document, &document))
+	l.Must(yaml.Unmarshal(api.Document(lab.Must(node.New(local.Options{State: l.T.TempDir(), Run: l.T.TempDir()})).Routes()), &document))
 	routes := map[string][]string{}
 	for path, methods := range document.Paths {
 		for method, route := range methods {

@@ -62,7 +62,7 @@ func (t *Trail) Save(context.Context) error {
 }
 
 // List answers GET /v1/audit.
-func (t *Trail) List(_ context.Context, query url.Values) ([]client.AuditEntry, error) {
+func (t *Trail) List(_ context.Context, query url.Values, commands audit.Commands) ([]client.AuditEntry, error) {
 	if set := t.records.Settings(); set != nil && set.Witness {
 		return nil, api.Refuse("a witness has no copy of the audit trail: run this on a server")
 	}
@@ -72,7 +72,7 @@ func (t *Trail) List(_ context.Context, query url.Values) ([]client.AuditEntry, 
 	}
 	entries, err := t.store.List(q, t.writer.Unsaved())
 	for i := range entries {
-		entries[i].Command = audit.CommandOf(entries[i].Request)
+		entries[i].Command = commands.Of(entries[i].Request)
 	}
 	return entries, err
 }
