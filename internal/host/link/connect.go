@@ -270,7 +270,7 @@ func (l *Link) introduce(ctx context.Context, c *conn, self world.Peer) error {
 	// the answer may be an alert. It tells more than a failed write does.
 	sendRelease(c.tls)
 	if c.tls.ConnectionState().NegotiatedProtocol != protocolTooOld { // such a primary would take the greeting for a backup
-		greeting{id: l.id, port: port}.send(c.tls)
+		_ = greeting{id: l.id, port: port}.send(c.tls) // the connection is refused in any case
 		_ = sendIntroduction(c.tls, self)
 	}
 	if err := checkRelease(c.tls); err != nil {

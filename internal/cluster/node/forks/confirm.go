@@ -129,7 +129,8 @@ func (ct *Controller) accept(ctx context.Context, why fork.Cause) error {
 // confirm gives the machine a confirmation, and returns when all that follows from it is done. ct.turn is held.
 func (ct *Controller) confirm(ctx context.Context, s fork.Sight, c fork.Confirmation) (v fork.Verdict, err error) {
 	select {
-	case <-ct.forked: // nobody has waited for that one
+	case earlier := <-ct.forked:
+		ct.Local.Log.Debug("nobody has waited for the last fork", "err", earlier)
 	default:
 	}
 	if ct.step(func(m *fork.Machine) { v, err = m.Confirm(s, c) }); err != nil {
