@@ -3,11 +3,13 @@
 package emergency
 
 import (
+	"context"
 	"errors"
 	"os"
 	"testing"
 	"time"
 
+	"tandem/client"
 	"tandem/internal/cluster/node/local"
 )
 
@@ -45,4 +47,23 @@ func TestDeadTellsItsFailure(t *testing.T) {
 		w.mayExit.Store(true)
 		w.play("refused dead b a: fork.json")
 	})
+}
+
+// A dry run changes nothing, even if it is refused. An earlier confirmation shows that, because a refused command withdraws it.
+func TestRefusedDryRunChangesNothing(t *testing.T) {
+	for name, dry := range map[string]bool{"control": false, "dry run": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, plain(true), func(w *world) {
+				w.play("off a; off w; 30s; dead b a")
+				w.must(w.Machine("b").Ask(func(ctx context.Context, api *client.Client) error {
+					_, refusal := api.Dead(ctx, client.DeadRequest{Off: []string{"nobody"}, DryRun: dry})
+					plan, err := api.Dead(ctx, client.DeadRequest{Off: []string{"w"}, DryRun: true})
+					if refusal == nil || (len(plan.Unconfirmed) == 0) != dry {
+						w.Failf("refusal %v, then unconfirmed: %v", refusal, plan.Unconfirmed)
+					}
+					return err
+				}))
+			})
+		})
+	}
 }

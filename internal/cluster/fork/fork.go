@@ -3,7 +3,7 @@
 // Package fork decides which history a machine is in, and whether it may start a VM.
 //
 // A Machine is a state machine. Each call tells it what the host sees (Sight), and returns the actions that follow. The caller
-// stores Saved before each action, carries the actions out in order until one fails, and reports each outcome to Done. A Machine
+// stores Saved.Fork before each action, carries the actions out in order until one fails, and reports each outcome to Done. A Machine
 // starts no goroutine, reads no clock and opens no file. Package node/forks runs it in the daemon, and test/forks runs it with
 // a crash between any two actions. Package split orders the histories.
 //
@@ -99,7 +99,7 @@ func New(now time.Time, saved Saved) *Machine {
 	return &Machine{saved: saved, began: now, confirmed: map[string]time.Time{}, attempts: map[string]registry.Claim{}, unused: map[string]registry.Claim{}}
 }
 
-// Saved returns what must be on the drive before the next action.
+// Saved returns what is to be stored. Its Fork must be on the drive before the next action.
 func (m *Machine) Saved() Saved { return m.saved }
 
 // Decision returns the outcome of the last roll call.

@@ -34,9 +34,9 @@ const (
 	storeTime = 3 * time.Second
 )
 
-// Confirm acts on an operator's confirmation that some machines are off. It first shows the machine's dry run to proceed, and
-// returns that if proceed declines.
-func (ct *Controller) Confirm(ctx context.Context, q client.ContinueRequest, proceed func(fork.Sight, fork.Verdict) (bool, error)) (v fork.Verdict, err error) {
+// Confirm acts on an operator's confirmation that some machines are off. It first shows the machine's dry run to check, which may
+// refuse it. With dry, it changes nothing.
+func (ct *Controller) Confirm(ctx context.Context, q client.ContinueRequest, dry bool, check func(fork.Sight, fork.Verdict) error) (v fork.Verdict, err error) {
 	c := fork.Confirmation{Cause: fork.ByOperator, Off: q.Off, AcceptRisk: q.AcceptRisk}
 	ct.turn.Lock()
 	unlock := sync.OnceFunc(ct.turn.Unlock)
@@ -51,9 +51,12 @@ func (ct *Controller) Confirm(ctx context.Context, q client.ContinueRequest, pro
 		ct.step(func(m *fork.Machine) { v, err = m.Assess(s, c) })
 	}
 	if err == nil {
-		if goesOn, err := proceed(s, v); err != nil || !goesOn {
+		if err := check(s, v); err != nil {
 			return v, err
 		}
+	}
+	if dry {
+		return v, err
 	}
 	if v, err = ct.confirm(context.WithoutCancel(ctx), s, c); err == nil && !v.Quorum && len(v.Actions) > 0 { // a lost terminal must not leave it half done
 		unlock()
@@ -64,7 +67,7 @@ func (ct *Controller) Confirm(ctx context.Context, q client.ContinueRequest, pro
 
 // ContinueAlone is Confirm without a dry run.
 func (ct *Controller) ContinueAlone(ctx context.Context, q client.ContinueRequest) (client.Continued, error) {
-	v, err := ct.Confirm(ctx, q, func(fork.Sight, fork.Verdict) (bool, error) { return true, nil })
+	v, err := ct.Confirm(ctx, q, false, func(fork.Sight, fork.Verdict) error { return nil })
 	return ct.Outcome(v), err
 }
 

@@ -50,8 +50,9 @@ type Controller struct {
 	turn   sync.Mutex // is held by a request, and while a roll call is acted on; the goroutine that starts the member needs none
 	forked chan error // gets the outcome of each fork that has needed a restart
 
-	mu      sync.Mutex
-	machine *fork.Machine
+	mu         sync.Mutex
+	machine    *fork.Machine
+	storedFork *fork.Fork // the machine replaces its Fork, and never changes it
 
 	fileMu sync.Mutex // is held while local.ForkFile is replaced
 	stored []byte
@@ -118,24 +119,34 @@ func (ct *Controller) step(event func(*fork.Machine)) {
 func (ct *Controller) store() error {
 	ct.fileMu.Lock()
 	defer ct.fileMu.Unlock()
-	var text []byte
-	ct.step(func(m *fork.Machine) { text, _ = json.Marshal(m.Saved()) }) // it has nothing that could fail
-	if bytes.Equal(text, ct.stored) {
-		return nil
-	}
-	if err := etcd.WriteFile(ct.path(local.ForkFile), text, 0o600); err != nil {
-		return err
+	var saved fork.Saved
+	ct.step(func(m *fork.Machine) { saved = m.Saved() })
+	text, _ := json.Marshal(saved) // it has nothing that could fail
+	if !bytes.Equal(text, ct.stored) {
+		if err := etcd.WriteFile(ct.path(local.ForkFile), text, 0o600); err != nil {
+			return err
+		}
 	}
 	ct.stored = text
+	ct.step(func(*fork.Machine) { ct.storedFork = saved.Fork })
 	return nil
 }
 
-// run carries out actions in their order until one fails. The state is stored before each, and after the last.
+// storeFork is store if the Fork has changed. WatchBackups stores the rest, so that a full drive does not keep the member from starting.
+func (ct *Controller) storeFork() error {
+	var isStored bool
+	if ct.step(func(m *fork.Machine) { isStored = m.Saved().Fork == ct.storedFork }); isStored {
+		return nil
+	}
+	return ct.store()
+}
+
+// run carries out actions in their order until one fails. The Fork is stored before each, and after the last.
 func (ct *Controller) run(ctx context.Context, set *local.Settings, actions []fork.Action) error {
 	w := &work{set: set}
 	defer w.close()
 	for _, a := range actions {
-		err := ct.store()
+		err := ct.storeFork()
 		if err == nil || a.Kind == fork.EndCopy { // a copy that must end does so even if the drive is full
 			err = cmp.Or(ct.do(ctx, w, a), err)
 		}
@@ -143,7 +154,7 @@ func (ct *Controller) run(ctx context.Context, set *local.Settings, actions []fo
 			return err
 		}
 	}
-	return ct.store()
+	return ct.storeFork()
 }
 
 // look returns what this host sees without asking anybody.

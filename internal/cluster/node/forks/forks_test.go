@@ -3,6 +3,7 @@
 package forks
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -40,6 +41,28 @@ func TestLoadOfRelease10(t *testing.T) {
 			if err != nil || (missing == nil) != c.keepsLog || isPending != c.keepsLog {
 				t.Errorf("%s: error %v, log %v, fork %+v", file, err, missing, f)
 			}
+		}
+	}
+}
+
+// Each start of the member runs actions, and the daemon ends if they fail. Only a fork that can't be stored may cause that.
+func TestFullDriveStopsOnlyForks(t *testing.T) {
+	for name, c := range map[string]struct {
+		text  string
+		fails bool
+	}{
+		"nothing has changed":          {`{}`, false},
+		"an outlived backup has ended": {`{"outlived":["B"]}`, false},
+		"a fork is dropped":            {`{"fork":{"above":4}}`, true},
+	} {
+		lh, rc := recordstest.Host(t, "b")
+		ct, path := NewController(Parts{Local: lh, Records: rc}), filepath.Join(lh.State, local.ForkFile)
+		if err := errors.Join(os.WriteFile(path, []byte(c.text), 0o600), ct.Load(t.Context()), os.Remove(path), os.MkdirAll(path+"/obstacle", 0o700)); err != nil {
+			t.Fatal(err)
+		}
+		ct.machine.Watch(fork.Sight{})
+		if err := ct.run(t.Context(), nil, ct.machine.AfterStart(fork.Sight{})); (err != nil) != c.fails {
+			t.Errorf("%s: error %v", name, err)
 		}
 	}
 }

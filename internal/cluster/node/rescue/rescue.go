@@ -52,10 +52,10 @@ func (r *Rescuer) Dead(ctx context.Context, q client.DeadRequest) (answer client
 		_, err := r.Records.Connected()
 		return answer, err
 	}
-	v, err := r.Forks.Confirm(ctx, client.ContinueRequest{Off: q.Off, AcceptRisk: q.AcceptRisk}, func(s fork.Sight, v fork.Verdict) (bool, error) {
+	v, err := r.Forks.Confirm(ctx, client.ContinueRequest{Off: q.Off, AcceptRisk: q.AcceptRisk}, q.DryRun, func(s fork.Sight, v fork.Verdict) (err error) {
 		answer = client.Rescue{Continued: client.Continued{Quorum: v.Quorum, Unconfirmed: v.Unconfirmed}, VMs: v.VMs}
 		answer.Risk, err = check(s, v, q)
-		return !q.DryRun, err
+		return err
 	})
 	if err != nil || q.DryRun || len(v.Unconfirmed) > 0 {
 		return answer, err
