@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/host/nic"
 )
 
@@ -43,6 +44,7 @@ func TestOneCommand(t *testing.T) {
 
 // Machines recognize each other without a quorum. One that was removed learns only that.
 func TestRecognition(t *testing.T) {
+	tier.Long(t)
 	const rotations = "rotate a; 30s; rotate a; 30s; rotate a; 30s; rotate a; 30s; rotate a; 30s; "
 	playAll(t, map[string]string{
 		"only the servers return":     "witness; off b; rotate a; 90s; off w; off a; on a; on b; 90s; serving a; reunite",
@@ -58,6 +60,7 @@ func TestRecognition(t *testing.T) {
 
 // One rule joins all forks, or both sides say that it can't.
 func TestForks(t *testing.T) {
+	tier.Long(t)
 	const lostInMaintenance = "backup b; evacuate a b; 30s; off b; off a; "
 	const twoOnlyVoters = "evacuate b a; 30s; off b; save b; on b; 60s; restore b a; paired; evacuate a b; 60s; off a; off b; put-back b; on b; rescue b; "
 	playAll(t, map[string]string{
@@ -138,6 +141,7 @@ func TestRestoredVoterOutruns(t *testing.T) {
 
 // A server is put back to a time when the votes were different. The other has the newer records, and continues.
 func TestRestoredVotes(t *testing.T) {
+	tier.Long(t)
 	const alone = "off b; 10s; dead a b; 30s; off a; save a; on a; 15s; reunite; "
 	const spare = "evacuate b a; 30s; off a; save a; on a; 30s; restore b a; paired; "
 	const back = "reboot b; off b; off a; put-back a; 15s; on b; on a; 15s; rescue b; reunite"

@@ -14,6 +14,7 @@ import (
 
 // Each of these scenarios needs two of the daemon's features to work together.
 func TestFeaturesMeet(t *testing.T) {
+	tier.Long(t)
 	for name, text := range map[string]string{
 		"last-server":  "told: start; off@b off@a off@w on@a dead@a return advice",
 		"cut-off":      "told: start; crash@b cable@a; repair",

@@ -5,11 +5,13 @@ package truth
 import (
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/condition"
 )
 
 // The rules hold for a routed card too.
 func TestRoutedSeeds(t *testing.T) {
+	tier.Long(t)
 	var list []Scenario
 	for n := range *seeds {
 		list = append(list, WithRoutedCard(*seed+n))

@@ -78,6 +78,7 @@ func TestFencing(t *testing.T) {
 
 // A fence device makes nothing worse, takes the time that it was measured to need, and is never used in silence.
 func TestFenceDevices(t *testing.T) {
+	tier.Long(t)
 	const armed, onLAN = "devices; vms; ", "bridges; devices; vms; 10s; "
 	playAll(t, map[string]string{
 		"the first server is isolated":   onLAN + "isolate a; 25s; serving b b; fenced 1 0; paused x 17s",
