@@ -213,6 +213,8 @@ type Host struct {
 	Dead       bool // Down, and proven: it was powered off by a fence, or an operator vouches for it
 	Evacuation Evacuation
 	Cordoned   bool // takes no more copies
+
+	Unsupported bool // runs a release that is too old or too new, and so takes no more copies
 }
 
 // CopyState is what a copy is doing.

@@ -177,6 +177,8 @@ func (s *site) bar() Constraint {
 		return HostEvacuating
 	case s.Cordoned:
 		return HostCordoned
+	case s.Unsupported:
+		return WrongRelease
 	}
 	return fits
 }

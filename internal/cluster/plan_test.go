@@ -135,6 +135,8 @@ func TestPlan(t *testing.T) {
 			"start primary db epoch 0 revision 7 by a-1 to a-1: asked for"},
 		{"CPUs", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").CPUs = 0 },
 			"not protected: needs backup; no host is suitable: b-2 has too few CPUs"},
+		{"an unsupported release", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").Unsupported = true },
+			"not protected: needs backup; no host is suitable: b-2 runs an unsupported release"},
 		{"cordoned, suspect, down", hosts("a", "b", "c", "d"), running("db", "a-1", ""), func(s *scene) {
 			s.host("b-2").Cordoned, s.host("c-3").State, s.host("d-4").State = true, Suspect, Down
 		}, "not protected: needs backup; no host is suitable: d-4 is down, c-3 is not responding, b-2 is cordoned"},

@@ -77,6 +77,7 @@ const (
 	HostSuspect
 	HostEvacuating
 	HostCordoned
+	WrongRelease
 	HasCopy
 	WrongVersion
 	NoLabel
@@ -98,6 +99,7 @@ var constraintNames = [constraints]string{
 	HostSuspect:    "is not responding",
 	HostEvacuating: "is being evacuated",
 	HostCordoned:   "is cordoned",
+	WrongRelease:   "runs an unsupported release",
 	HasCopy:        "has a copy of the VM already",
 	WrongVersion:   "lacks the VM's machine version",
 	NoLabel:        "lacks something that the VM needs",

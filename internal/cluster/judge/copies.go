@@ -89,6 +89,7 @@ var constraintRemedies = map[cluster.Constraint]string{
 	cluster.HostDown:       "Bring {host} back.",
 	cluster.HostEvacuating: "Run tandem cluster restore {host} when its maintenance is over.",
 	cluster.HostCordoned:   "Run tandem cluster restore {host}.",
+	cluster.WrongRelease:   "On {host}, install the release that the condition wrong-release names.",
 	cluster.HasCopy:        "Add a server with tandem cluster join.",
 	cluster.WrongVersion:   "Upgrade {host}.",
 	cluster.NoLabel:        "Run tandem doctor on {host}, and compare tandem info {vm}.",

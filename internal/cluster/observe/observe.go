@@ -67,7 +67,7 @@ func HostOf(h client.Node, alive map[string]registry.Alive, seen HostSeen) clust
 		return out
 	}
 	out.State, out.CPUs, out.Memory, out.Free = cluster.Up, a.CPUs, a.Memory, a.Free
-	out.Cordoned = h.Cordoned || !registry.RunningRelease(h, a).Supported()
+	out.Unsupported = !registry.RunningRelease(h, a).Supported()
 	out.Labels = slices.Concat(h.Labels, specs.FirmwareLabels(a.Versions))
 	for _, arch := range a.Guests {
 		out.Labels = append(out.Labels, guestLabel(arch))
