@@ -137,8 +137,8 @@ vet: ## formatting, vet, a host without a translator, known vulnerabilities
 		else $(call NOT_DONE,make audit. $(VULNDB) is out of reach and so nobody looked for known vulnerabilities); fi
 
 # Older code is left as it is until somebody changes it.
-GOLANGCI = github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
-GOLANGCI_SUM = v2.15.0	h1:w94zf8HAYI7hm3164kwKsvZRuqXvY+YxeFoTbu1OLg8=
+GOLANGCI = github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
+GOLANGCI_SUM = v2.16.0	h1:Er6YTUyprObczJMwYGBKo1VGQQL8SkVxeDUWCXrGnl8=
 LINTER ?= $(HOME)/.cache/tandem/tools/golangci-lint
 LINT_SINCE ?= df7a360
 # Git must follow the files that have moved since then, also those that have changed much. The patch has untracked files too.
@@ -150,7 +150,7 @@ lint: ## golangci-lint on what is new since LINT_SINCE, tests too
 	{ $(GO) version -m $(LINTER) 2>/dev/null | grep -qF '$(GOLANGCI_SUM)' || GOBIN=$(dir $(LINTER)) $(GO) install $(GOLANGCI); } && \
 		mkdir -p bin && $(LINT) ./... && (cd provider && $(LINT) .) && $(call LINT,GOARCH=arm64) ./internal/machine/jit/... ./internal/machine/riscv/jit/... $(NATIVE)
 
-GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.9.0
+GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.11.0
 VULNDB ?= https://vuln.go.dev
 audit:
 	$(GO) run $(GOVULNCHECK) -db $(VULNDB) ./...
@@ -228,7 +228,7 @@ licences: $(GO_LICENSES) ## refuse a dependency whose licence the packages can't
 	$(NOTICES) >/dev/null && $(PROVIDER_NOTICES) >/dev/null
 
 # A program like this needs no C library, so a package is for any distribution.
-NFPM = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.0
+NFPM = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
 ARCHES ?= amd64 arm64 riscv64
 DIST ?= dist
 # A version in development sorts before its release, and after those of earlier commits.

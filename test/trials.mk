@@ -282,7 +282,7 @@ truth: ## real daemons on simulated machines: SAMPLE scenarios of the LAN and SE
 
 #> computing SEEDS=20: the machines and the LAN of a simulated cluster with a [routed card](../guide/routed.md)
 truth-routed: ## SEEDS scenarios of that simulation with a routed card
-	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run TestRoutedSeeds ./test/truth -args -seeds $(or $(SEEDS),20)
+	GOGC=800 TANDEM_TIER=long $(GO) test -count=1 -timeout 0 -v -run TestRoutedSeeds ./test/truth -args -seeds $(or $(SEEDS),20)
 
 #> computing SEEDS=60: a simulated cluster, with [emergencies](../guide/emergency.md) after power cuts, rotations, restores and recoveries
 emergency: ## SEEDS random mishaps on simulated machines, and an operator who types only what the status prints

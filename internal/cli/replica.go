@@ -11,8 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -78,7 +78,7 @@ func replicaCommand() *cobra.Command {
 	primary, f := replicaRole("primary", []string{"tls", "arbiter", "listen"}, runPrimary)
 	primary.Flags().StringVar(&f.listen, "listen", "", "HOST:PORT on which this copy accepts a backup at any time")
 	primary.Flags().BoolVar(&f.force, "force", false, "boot from replicated disks that are stale or belong to another VM; writes that only the newest disk has are lost")
-	primary.Flags().TextVar(&f.generation, "generation-id", uuid.Nil, "`UUID` that the guest gets as its VM generation ID; choose a new one whenever its disks have gone back")
+	primary.Flags().TextVar(&f.generation, "generation-id", uuid.Nil(), "`UUID` that the guest gets as its VM generation ID; choose a new one whenever its disks have gone back")
 	primary.Flags().Lookup("generation-id").DefValue = "" // which the help does not print
 	primary.Flags().StringVar(&f.resume, "resume", "", "resume this snapshot (DIRECTORY/NAME) instead of booting; the disks must have the same contents as in the snapshot")
 	backup, f := replicaRole("backup", []string{"tls", "arbiter", "dial"}, runBackup)

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/spf13/pflag"
 
 	"tandem/internal/cluster/vmspec"

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // cloud-init's data source for EC2 writes all secondary addresses of a card into the server's network configuration, as static

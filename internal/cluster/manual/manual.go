@@ -12,9 +12,9 @@ import (
 	"path"
 	"strings"
 
-	"github.com/yuin/goldmark"
-	"github.com/yuin/goldmark/extension"
-	"github.com/yuin/goldmark/text"
+	"github.com/yuin/goldmark/v2/extension"
+	"github.com/yuin/goldmark/v2/parser"
+	"github.com/yuin/goldmark/v2/renderer/html"
 
 	"tandem/docs"
 )
@@ -85,15 +85,18 @@ func htmlName(name string) string {
 	return strings.TrimSuffix(name, ".md") + ".html"
 }
 
-// markdown leaves out raw HTML, and writes no style attributes, which the dashboard's policy forbids.
-var markdown = goldmark.New(goldmark.WithExtensions(extension.NewTable(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute))))
+var (
+	markdown = parser.New(parser.WithExtensions(extension.TableParser))
+	// renderer leaves out raw HTML, and writes no style attributes, which the dashboard's policy forbids.
+	renderer = html.New(html.WithExtensions(extension.NewTableHTMLRenderer(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute))))
+)
 
 func render(name string, source []byte) (frame, []section, error) {
-	doc := markdown.Parser().Parse(text.NewReader(source))
+	doc := markdown.Parse(source)
 	sections := sectionsOf(doc, source, htmlName(name))
-	relink(doc, path.Dir(name))
+	relink(doc, source, path.Dir(name))
 	var body bytes.Buffer
-	err := markdown.Renderer().Render(&body, source, doc)
+	err := renderer.Render(&body, source, doc)
 	f := frame{Title: name, Body: template.HTML(body.String())}
 	if len(sections) > 0 {
 		f.Title = sections[0].Title

@@ -8,7 +8,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/yuin/goldmark/ast"
+	"github.com/yuin/goldmark/v2/ast"
+	"github.com/yuin/goldmark/v2/text"
 )
 
 // section is what the search finds: a heading and the text below it.
@@ -37,7 +38,7 @@ func sectionsOf(doc ast.Node, source []byte, page string) (list []section) {
 		if used[anchor] > 1 {
 			anchor += fmt.Sprint("-", used[anchor]-1)
 		}
-		block.SetAttributeString("id", []byte(anchor))
+		block.SetAttribute("id", text.NewMultiLineValue(anchor, text.IdentityDecoder))
 		list = append(list, section{Link: page + "#" + anchor, Title: words})
 		list[len(list)-1].Page = list[0].Title
 	}
@@ -47,14 +48,21 @@ func sectionsOf(doc ast.Node, source []byte, page string) (list []section) {
 func plainText(n ast.Node, source []byte) string {
 	var b strings.Builder
 	_ = ast.Walk(n, func(n ast.Node, entering bool) (ast.WalkStatus, error) { // which never fails
-		t, isText := n.(*ast.Text)
-		switch {
-		case entering && isText:
-			b.Write(t.Value(source))
-		case entering && (n.Kind() == ast.KindCodeBlock || n.Kind() == ast.KindFencedCodeBlock):
-			b.Write(n.Lines().Value(source))
-		case !entering && (n.Type() == ast.TypeBlock || isText && t.SoftLineBreak()):
-			b.WriteByte(' ')
+		if !entering {
+			if _, isBlock := n.(ast.BlockNode); isBlock {
+				b.WriteByte(' ')
+			}
+			return ast.WalkContinue, nil
+		}
+		switch n := n.(type) {
+		case *ast.Text:
+			if b.WriteString(n.Value.Value(source)); n.SoftLineBreak() {
+				b.WriteByte(' ')
+			}
+		case *ast.CodeSpan:
+			b.WriteString(n.Value.Value(source))
+		case *ast.CodeBlock:
+			b.WriteString(n.Value.Str(source))
 		}
 		return ast.WalkContinue, nil
 	})
@@ -62,22 +70,22 @@ func plainText(n ast.Node, source []byte) string {
 }
 
 // relink points the links of a page in a directory at the site's pages. A link to the source code becomes plain text.
-func relink(n ast.Node, dir string) {
+func relink(n ast.Node, source []byte, dir string) {
 	for child, next := n.FirstChild(), ast.Node(nil); child != nil; child = next {
 		next = child.NextSibling()
-		relink(child, dir)
+		relink(child, source, dir)
 	}
 	link, is := n.(*ast.Link)
-	if !is || strings.Contains(string(link.Destination), "://") {
+	if !is || strings.Contains(link.Destination.Value(source), "://") {
 		return
 	}
-	switch file, anchor, _ := strings.Cut(string(link.Destination), "#"); {
+	switch file, anchor, _ := strings.Cut(link.Destination.Value(source), "#"); {
 	case strings.HasPrefix(path.Join(dir, file), "../"):
 		for n.HasChildren() {
-			n.Parent().InsertBefore(n.Parent(), n, n.FirstChild())
+			n.Parent().InsertBefore(n, n.FirstChild())
 		}
-		n.Parent().RemoveChild(n.Parent(), n)
+		n.Parent().RemoveChild(n)
 	case path.Ext(file) == ".md":
-		link.Destination = []byte(strings.TrimSuffix(htmlName(file)+"#"+anchor, "#"))
+		link.Destination = text.NewSingleLineValue(strings.TrimSuffix(htmlName(file)+"#"+anchor, "#"), text.IdentityDecoder)
 	}
 }

@@ -6,8 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"tandem/client"
 	"tandem/internal/image"
@@ -19,13 +18,15 @@ func UUID(s client.Spec, identity string) uuid.UUID {
 	if given, err := uuid.Parse(s.UUID); err == nil {
 		return given
 	}
-	const ownVersion = 8 // RFC 9562 §5.8
-	return uuid.NewHash(sha256.New(), uuid.Nil, []byte("tandem VM "+identity), ownVersion)
+	none := uuid.Nil()
+	sum := sha256.Sum256(append(none[:], "tandem VM "+identity...))
+	sum[6], sum[8] = sum[6]&0x0f|0x80, sum[8]&0x3f|0x80 // version 8 and the variant: RFC 9562 §5.8
+	return uuid.UUID(sum[:len(none)])
 }
 
 // checkUUID also refuses the two values by which SMBIOS says that there is no UUID.
 func checkUUID(s *client.Spec) error {
-	if u, err := uuid.Parse(s.UUID); err != nil || u == uuid.Nil || u == uuid.Max {
+	if u, err := uuid.Parse(s.UUID); err != nil || u == uuid.Nil() || u == uuid.Max() {
 		return errors.New("give a UUID as uuidgen prints it, such as 4f9e1c52-7b0d-4a6e-9c31-d2a85e07b6f4")
 	}
 	return nil

@@ -9,8 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"sync/atomic"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/replica"

@@ -26,8 +26,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"tandem/internal/base/certs"
 	"tandem/internal/core/ft"
@@ -458,7 +457,7 @@ func (c *running) boot() (*machine.Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.Generation != uuid.Nil {
+	if c.Generation != uuid.Nil() {
 		m.SetGeneration(c.Generation)
 	}
 	if err := c.world.Engine(m); err != nil {

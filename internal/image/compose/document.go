@@ -17,7 +17,7 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/template"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"tandem/internal/base/textfile"
 	"tandem/internal/image/origin"

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/compose-spec/compose-go/v2/override"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"tandem/internal/image/ext4"
 )

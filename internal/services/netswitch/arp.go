@@ -41,7 +41,7 @@ func (g *gateway) knows(m vswitch.MAC, ip netip.Addr) {
 // fix is knows with hosts.mu held.
 func (g *gateway) fix(m vswitch.MAC, ip netip.Addr) {
 	g.hosts.known[ip] = host{mac: m, fixed: true, heard: time.Now()}
-	if err := g.stack.AddStaticNeighbor(nic, ipv4.ProtocolNumber, address(ip), linkAddress(m)); err != nil {
+	if err := g.stack.AddStaticNeighbor(nic, ipv4.ProtocolNumber, ip, linkAddress(m)); err != nil {
 		g.cfg.Log.Warn("switch: neighbor not set", "ip", ip, "err", err.String())
 	}
 }
@@ -106,7 +106,7 @@ func (g *gateway) contest(old, claimant vswitch.MAC, ip netip.Addr) {
 		g.fix(claimant, ip)
 	default:
 		g.hosts.known[ip] = host{mac: claimant, heard: time.Now()}
-		g.stack.RemoveNeighbor(nic, ipv4.ProtocolNumber, address(ip)) // it asks again
+		g.stack.RemoveNeighbor(nic, ipv4.ProtocolNumber, ip) // it asks again
 	}
 }
 

@@ -34,7 +34,7 @@ const (
 // itself; other questions go to the host's resolvers as they are, and the answers
 // come back as they are, so that every record type works.
 func (g *gateway) serveDNS() error {
-	at := tcpip.FullAddress{NIC: nic, Addr: address(g.cfg.Gateway), Port: dnsPort}
+	at := tcpip.FullAddress{NIC: nic, Addr: g.cfg.Gateway, Port: dnsPort}
 	u, err := gonet.DialUDP(g.stack, &at, nil, ipv4.ProtocolNumber)
 	if err != nil {
 		return fmt.Errorf("DNS: %w", err)

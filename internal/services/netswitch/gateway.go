@@ -162,7 +162,7 @@ func (g *gateway) addAddress(a netip.Addr, peb stack.PrimaryEndpointBehavior) tc
 	}
 	return g.stack.AddProtocolAddress(nic, tcpip.ProtocolAddress{
 		Protocol:          ipv4.ProtocolNumber,
-		AddressWithPrefix: tcpip.AddressWithPrefix{Address: address(a), PrefixLen: g.cfg.Subnet.Bits()},
+		AddressWithPrefix: netip.PrefixFrom(a, g.cfg.Subnet.Bits()),
 	}, stack.AddressProperties{PEB: peb})
 }
 
@@ -276,7 +276,7 @@ func (g *gateway) dhcpFrame(to vswitch.MAC, r dhcpReply) []byte {
 	b = append(b, make([]byte, n)...)
 	ip := header.IPv4(b[header.EthernetMinimumSize:])
 	ip.Encode(&header.IPv4Fields{TotalLength: uint16(n), TTL: 64, Protocol: uint8(header.UDPProtocolNumber),
-		SrcAddr: address(g.cfg.Gateway), DstAddr: address(r.to)})
+		SrcAddr: g.cfg.Gateway, DstAddr: r.to})
 	ip.SetChecksum(^ip.CalculateChecksum())
 	u := header.UDP(ip.Payload())
 	u.Encode(&header.UDPFields{SrcPort: dhcpv4.ServerPort, DstPort: dhcpv4.ClientPort, Length: uint16(len(u))})
@@ -309,6 +309,4 @@ func (g *gateway) close() {
 }
 
 // address converts an IPv4 address for the stack.
-func address(a netip.Addr) tcpip.Address { return tcpip.AddrFrom4(a.As4()) }
-
 func linkAddress(m vswitch.MAC) tcpip.LinkAddress { return tcpip.LinkAddress(bytes.Clone(m[:])) }

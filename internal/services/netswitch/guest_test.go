@@ -90,8 +90,8 @@ func newGuest(t *testing.T, mac vswitch.MAC, offloads bool) *guest {
 		t.Fatal(err)
 	}
 	g.stack.SetRouteTable([]tcpip.Route{
-		{Destination: tcpip.AddressWithPrefix{Address: address(guestIP), PrefixLen: 24}.Subnet(), NIC: nic},
-		{Destination: header.IPv4EmptySubnet, Gateway: address(netip.MustParseAddr("10.77.0.1")), NIC: nic}})
+		{Destination: netip.PrefixFrom(guestIP, 24).Masked(), NIC: nic},
+		{Destination: header.IPv4EmptySubnet, Gateway: netip.MustParseAddr("10.77.0.1"), NIC: nic}})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); g.run(ctx) }()
@@ -174,7 +174,7 @@ func (g *guest) arrive(b []byte) {
 // address gives the stack an address.
 func (g *guest) address(a netip.Addr) {
 	err := g.stack.AddProtocolAddress(nic, tcpip.ProtocolAddress{Protocol: ipv4.ProtocolNumber,
-		AddressWithPrefix: tcpip.AddressWithPrefix{Address: address(a), PrefixLen: 24}}, stack.AddressProperties{})
+		AddressWithPrefix: netip.PrefixFrom(a, 24)}, stack.AddressProperties{})
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -264,7 +264,7 @@ func serveEcho(l net.Listener) {
 func (g *guest) dial(a netip.AddrPort) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	return gonet.DialContextTCP(ctx, g.stack, tcpip.FullAddress{NIC: nic, Addr: address(a.Addr()), Port: a.Port()}, ipv4.ProtocolNumber)
+	return gonet.DialContextTCP(ctx, g.stack, tcpip.FullAddress{NIC: nic, Addr: a.Addr(), Port: a.Port()}, ipv4.ProtocolNumber)
 }
 
 // testSwitch is a running server.

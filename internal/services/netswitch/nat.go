@@ -28,7 +28,7 @@ const (
 // outward translates an address that a guest sends to into the host's network.
 // What only the host itself has is out of reach, unless by the host alias.
 func (g *gateway) outward(id stack.TransportEndpointID) (to netip.AddrPort, ok bool) {
-	a := netip.AddrFrom4(id.LocalAddress.As4())
+	a := id.Local.Addr()
 	switch {
 	case a == g.cfg.HostAlias:
 		a = netip.AddrFrom4([4]byte{127, 0, 0, 1})
@@ -37,7 +37,7 @@ func (g *gateway) outward(id stack.TransportEndpointID) (to netip.AddrPort, ok b
 	case a.IsLinkLocalUnicast(): // such as the credentials service of a cloud
 		return to, false
 	}
-	return netip.AddrPortFrom(a, id.LocalPort), true
+	return netip.AddrPortFrom(a, id.Local.Port()), true
 }
 
 // acceptTCP opens for the guest what it asks for and joins the two connections.
@@ -198,7 +198,7 @@ func (g *gateway) forward(client stream, guest netip.AddrPort) {
 func (g *gateway) dialGuest(guest netip.AddrPort) (guestConn, error) {
 	ctx, cancel := context.WithTimeout(g.ctx, inwardTimeout)
 	defer cancel()
-	to := tcpip.FullAddress{NIC: nic, Addr: address(guest.Addr()), Port: guest.Port()}
+	to := tcpip.FullAddress{NIC: nic, Addr: guest.Addr(), Port: guest.Port()}
 	for wait := firstAttempt; ; wait *= 2 {
 		attempt, cancel := context.WithTimeout(ctx, wait)
 		c, err := g.connect(attempt, to)

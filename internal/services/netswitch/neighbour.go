@@ -43,12 +43,12 @@ func NewNeighbour(guest vswitch.MAC, emit func(event.Frame)) (*Neighbour, error)
 
 // Dial connects to the guest from an address.
 func (n *Neighbour) Dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (*gonet.TCPConn, error) {
-	own := tcpip.ProtocolAddress{Protocol: ipv4.ProtocolNumber, AddressWithPrefix: address(from).WithPrefix()}
+	own := tcpip.ProtocolAddress{Protocol: ipv4.ProtocolNumber, AddressWithPrefix: netip.PrefixFrom(from, from.BitLen())}
 	_ = n.stack.AddProtocolAddress(nic, own, stack.AddressProperties{}) // it may have that already
-	if err := n.stack.AddStaticNeighbor(nic, ipv4.ProtocolNumber, address(to.Addr()), linkAddress(n.guest)); err != nil {
+	if err := n.stack.AddStaticNeighbor(nic, ipv4.ProtocolNumber, to.Addr(), linkAddress(n.guest)); err != nil {
 		return nil, fmt.Errorf("network stack: %v", err)
 	}
-	return gonet.DialTCPWithBind(ctx, n.stack, tcpip.FullAddress{Addr: address(from)}, tcpip.FullAddress{Addr: address(to.Addr()), Port: to.Port()}, ipv4.ProtocolNumber)
+	return gonet.DialTCPWithBind(ctx, n.stack, tcpip.FullAddress{Addr: from}, tcpip.FullAddress{Addr: to.Addr(), Port: to.Port()}, ipv4.ProtocolNumber)
 }
 
 // Take takes a frame of the guest, for whichever MAC address: the guest remembers those of its former network.

@@ -254,7 +254,7 @@ func TestOutbound(t *testing.T) {
 	}
 	defer u.Close()
 	go echoUDP(u)
-	to := tcpip.FullAddress{NIC: nic, Addr: address(alias), Port: uint16(u.LocalAddr().(*net.UDPAddr).Port)}
+	to := tcpip.FullAddress{NIC: nic, Addr: alias, Port: uint16(u.LocalAddr().(*net.UDPAddr).Port)}
 	d, err := gonet.DialUDP(g.stack, nil, &to, ipv4.ProtocolNumber)
 	if err != nil {
 		t.Fatal(err)
@@ -585,7 +585,7 @@ func TestDNS(t *testing.T) {
 	g.lease()
 	for _, network := range []string{"udp", "tcp"} {
 		r := net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-			to := tcpip.FullAddress{NIC: nic, Addr: address(netip.MustParseAddr("10.77.0.1")), Port: 53}
+			to := tcpip.FullAddress{NIC: nic, Addr: netip.MustParseAddr("10.77.0.1"), Port: 53}
 			if network == "tcp" {
 				return gonet.DialTCP(g.stack, to, ipv4.ProtocolNumber)
 			}

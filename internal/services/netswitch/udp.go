@@ -55,12 +55,12 @@ func (g *gateway) acceptUDP(id stack.TransportEndpointID, p *stack.PacketBuffer)
 	if !ok {
 		return false // the stack answers "port unreachable"
 	}
-	guest := netip.AddrPortFrom(netip.AddrFrom4(id.RemoteAddress.As4()), id.RemotePort)
+	guest := id.Remote
 	f := g.flowOf(guest)
 	if f == nil {
 		return true
 	}
-	f.knows(to, netip.AddrFrom4(id.LocalAddress.As4()))
+	f.knows(to, id.Local.Addr())
 	_, _ = f.host.WriteToUDPAddrPort(p.Data().AsRange().ToSlice(), to)
 	return true
 }
@@ -170,7 +170,7 @@ func (u *flowsUDP) end(f *flowUDP, err error) bool {
 
 // sendUDP sends a datagram to a guest as if it came from there by itself.
 func (g *gateway) sendUDP(from, to netip.AddrPort, data []byte) {
-	r, err := g.stack.FindRoute(nic, address(from.Addr()), address(to.Addr()), ipv4.ProtocolNumber, false)
+	r, err := g.stack.FindRoute(nic, from.Addr(), to.Addr(), ipv4.ProtocolNumber, false)
 	if err != nil {
 		return
 	}

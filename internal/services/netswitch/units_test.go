@@ -222,7 +222,7 @@ func TestOutward(t *testing.T) {
 		"127.0.0.1": "", "127.9.9.9": "", "0.0.0.0": "", "224.0.0.1": "", "255.255.255.255": "",
 		"169.254.169.254": "", "10.77.0.1": "", "10.77.0.9": "",
 	} {
-		id := stack.TransportEndpointID{LocalAddress: address(netip.MustParseAddr(a)), LocalPort: 80}
+		id := stack.TransportEndpointID{Local: netip.AddrPortFrom(netip.MustParseAddr(a), 80)}
 		if to, ok := (&gateway{cfg: cfg}).outward(id); ok != (want != "") || ok && to.String() != want {
 			t.Errorf("%s leads to %v %v, want %q", a, to, ok, want)
 		}

@@ -10,8 +10,7 @@ import (
 	"os"
 	"slices"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
@@ -178,7 +177,7 @@ func (w *Fill) stopVM(ctx context.Context, r *tasks.Run) error {
 
 // finish removes View from etcd, and starts the VM if that was requested.
 func (w *Fill) finish(ctx context.Context, r *tasks.Run) error {
-	w.Filled, w.GenerationID = true, cmp.Or(w.GenerationID, uuid.NewString())
+	w.Filled, w.GenerationID = true, cmp.Or(w.GenerationID, uuid.New().String())
 	if err := cmp.Or(r.Save(ctx), os.RemoveAll(r.Dir(local.DisksDir)), w.dropSnapshot(ctx)); err != nil {
 		return err
 	}

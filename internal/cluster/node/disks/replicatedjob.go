@@ -7,8 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"tandem/client"
 	"tandem/internal/cluster"
@@ -118,7 +117,7 @@ func (dr *Drives) StartStale(ctx context.Context, name string, q client.StaleSta
 		return client.StaleStart{}, err
 	}
 	dr.records.RecordRequest(ctx, c, v.Name, s.Claims[v.Name].Epoch, "start from a stale copy: %s", loss)
-	_, err = dr.records.Change(ctx, v.Name, func(v *client.VM) { v.Power, v.Asked, v.GenerationID = true, v.Revision, uuid.NewString() })
+	_, err = dr.records.Change(ctx, v.Name, func(v *client.VM) { v.Power, v.Asked, v.GenerationID = true, v.Revision, uuid.New().String() })
 	return client.StaleStart{Loss: loss}, err
 }
 
