@@ -168,7 +168,7 @@ func TestRefusals(t *testing.T) {
 		{"  image: twice", "line 4"},
 		{"  portz: []", "portz"},
 		{"  user: [", "line 4"},
-		{"x-loop: &a {<<: *a}", "contains itself"},
+		{"x-loop: &a {<<: *a}", "line 4: merge-key: cyclic"},
 		{"#" + strings.Repeat("-", 1<<20), "--compose c.yaml"},
 	} {
 		ok(t, os.WriteFile("c.yaml", []byte("services:\n web:\n  image: web\n"+c[0]), 0o644))

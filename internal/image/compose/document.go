@@ -63,6 +63,10 @@ func (d *document) parse(raw []byte) error {
 		if err := decoder.Decode(&node); err == io.EOF {
 			return nil
 		} else if err = cmp.Or(err, node.Decode(&values)); err != nil {
+			if bad, ok := errors.AsType[*yaml.LoadError](err); ok && bad.Mark.Line > 0 {
+				last := bytes.Count(bytes.TrimRight(d.text, "\n"), []byte("\n")) + 1 // the library counts the end of the file as a further line
+				err = fmt.Errorf("line %d: %s", min(bad.Mark.Line, last), bad.Message)
+			}
 			return d.invalid(err)
 		}
 		if d.values == nil {
