@@ -86,6 +86,7 @@ func nodeCommand() *cobra.Command {
 	f.DurationVar(&opt.CertificateLife, "certificate-life", local.DefaultCertificateLife, "validity period of the host certificates that this host issues")
 	f.IPSliceVar(&lanProbe, "lan-probe", nil, "IPv4 addresses on the VMs' LAN of which one must answer through the bridge; default: any machine on that LAN")
 	f.DurationVar(&opt.LAN.Timeout, "lan-timeout", uplink.DefaultTimeout, "how long the LAN may be silent before VMs move to a host that reaches it; at least 3s")
+	f.StringVar(&opt.CheckCommand, "check-command", "", "shell command that succeeds while this server can reach the guests' clients, such as a test of its BGP session; while it fails, VMs avoid this server")
 	f.BoolVar(&opt.NoTestFrames, "no-test-frames", false, "send no test frames through the VMs' taps, for switch ports that limit the number of MAC addresses")
 	addSecondAddress(f, &opt)
 	f.StringVar(&opt.AddressAgents, "address-agents", ocf.DefaultPrograms, "directory of the programs that tandem address set may choose")

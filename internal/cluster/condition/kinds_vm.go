@@ -60,11 +60,11 @@ var (
 		Remedy: "Check the switch's machine, and the network to it.",
 		Guide:  "operations.md#failures-with-a-store-or-a-switch", Commands: []string{seeNodes}})
 	BridgeDown = vmKinds.declare("bridge-down", Meaning{Severity: warning, Status: StatusBridgeDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
-		Means:  "A host's bridge is missing, is switched off, or does not reach the LAN.",
+		Means:  "A host's bridge is missing, is switched off, or does not reach the LAN, or the host fails its own --check-command.",
 		Remedy: "Check the bridge, the cable and the switch port of {host}.",
 		Guide:  "operations.md#servers-that-are-half-dead", Commands: []string{seeTests, seeDoctor}})
 	UplinkDown = vmKinds.declare("uplink-down", Meaning{Severity: warning, Status: StatusUplinkDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
-		Means:  "A server can't connect a routed card: it has lost its network, or can't install the card's filters.",
+		Means:  "A server can't connect a routed card: it has lost its network, can't install the card's filters, or fails its own --check-command.",
 		Remedy: "Run tandem doctor on {host}, and check its cable and its switch port.",
 		Guide:  "operations.md#servers-that-are-half-dead", Commands: []string{seeTests, seeDoctor}})
 	TapDown = vmKinds.declare("tap-down", Meaning{Severity: warning, Status: StatusBridgeDown, Affects: Failover, Traits: Outside, Message: notify.Outage,

@@ -14,11 +14,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
-	"time"
 	"unicode"
 
 	"tandem/client"
+	"tandem/internal/base/child"
 )
 
 // Action is what an agent is asked for.
@@ -32,9 +31,8 @@ const (
 )
 
 const (
-	maxValue  = 1024    // bytes of an option
-	maxOutput = 8 << 10 // bytes that are kept of an agent's output
-	exitOff   = 2       // the exit code of Status for a server that is off, and also that for a wrong option
+	maxValue = 1024 // bytes of an option
+	exitOff  = 2    // the exit code of Status for a server that is off, and also that for a wrong option
 )
 
 var agentName = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
@@ -95,11 +93,9 @@ func Run(ctx context.Context, d client.FenceDevice, action Action) (off bool, _ 
 	for name, value := range d.Options {
 		input += name + `="` + value + "\"\n" // an agent removes one pair of quotes, and the spaces outside it
 	}
-	var stdout, stderr tail
-	cmd := exec.CommandContext(ctx, d.Agent)
+	var stdout, stderr child.Tail
+	cmd := child.Command(ctx, d.Agent)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &stdout, &stderr
-	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}, time.Second
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	switch err := cmd.Run(); {
 	case err == nil:
 		return false, nil
@@ -107,21 +103,12 @@ func Run(ctx context.Context, d client.FenceDevice, action Action) (off bool, _ 
 		return false, fmt.Errorf("%s is not installed: install the package fence-agents on both servers", d.Agent)
 	case ctx.Err() != nil:
 		return false, fmt.Errorf("%s got no answer in time: check the device's address, network and power", d.Agent)
-	case action == Status && cmd.ProcessState.ExitCode() == exitOff && stdout.lastLine() == "Status: OFF":
+	case action == Status && cmd.ProcessState.ExitCode() == exitOff && lastLine(stdout) == "Status: OFF":
 		return true, nil
 	default:
-		why := cmp.Or(stderr.lastError(), stdout.lastError(), stderr.lastLine(), err.Error())
+		why := cmp.Or(lastError(stderr), lastError(stdout), lastLine(stderr), err.Error())
 		return false, fmt.Errorf("%s has failed (%.200s): check the device's address, user and password", d.Agent, redact(why, d))
 	}
-}
-
-// tail keeps the end of what is written to it.
-type tail []byte
-
-func (t *tail) Write(b []byte) (int, error) {
-	*t = append(*t, b...)
-	*t = (*t)[max(0, len(*t)-maxOutput):]
-	return len(b), nil
 }
 
 var (
@@ -132,7 +119,7 @@ var (
 )
 
 // lastError returns the last message that an agent has marked as an error.
-func (t tail) lastError() (last string) {
+func lastError(t child.Tail) (last string) {
 	for _, match := range errorLine.FindAllSubmatch(t, -1) {
 		if !noiseLine.Match(match[1]) {
 			last = strings.TrimSpace(string(match[1]))
@@ -141,7 +128,7 @@ func (t tail) lastError() (last string) {
 	return last
 }
 
-func (t tail) lastLine() (last string) {
+func lastLine(t child.Tail) (last string) {
 	for line := range strings.Lines(string(t)) {
 		if !noiseLine.MatchString(line) {
 			last = strings.TrimSpace(line)

@@ -11,6 +11,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/evidence"
+	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/notifications"
 	"tandem/internal/cluster/node/presence"
@@ -71,6 +72,9 @@ func (n *Node) newControllers() *controllers {
 		return cs
 	}
 	cs.ends = append(cs.ends, n.entrance.End)
+	if n.local.CheckCommand != "" {
+		cs.rows = append(cs.rows, controller.Table{{Name: "check command", Every: health.CommandEvery, Pass: observing(n.health.RunCommand)}}...)
+	}
 	for _, c := range (controller.Table{
 		{Name: "lease", Every: second, Pass: cs.connected(cs.renew)},
 		{Name: "report", Wakes: on(&cs.found), Every: second, Vital: true, Pass: cs.connected(cs.report)},

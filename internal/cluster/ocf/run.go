@@ -15,10 +15,10 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 	"unicode"
 
 	"tandem/client"
+	"tandem/internal/base/child"
 )
 
 // Action is what an agent is asked for.
@@ -40,8 +40,7 @@ type Call struct {
 }
 
 const (
-	root      = "/usr/lib/ocf"
-	maxOutput = 16 << 10 // bytes that are kept of an agent's output
+	root = "/usr/lib/ocf"
 )
 
 // exitUnimplemented is also the answer of an agent that lacks the optional action Validate.
@@ -65,7 +64,7 @@ func Run(ctx context.Context, c Call) error {
 			return err
 		}
 	}
-	var stderr tail
+	var stderr child.Tail
 	cmd := c.command(ctx, path, c.Action)
 	cmd.Stderr = &stderr
 	err = cmd.Run()
@@ -77,16 +76,14 @@ func Run(ctx context.Context, c Call) error {
 	case code < 0:
 		return fmt.Errorf("%s could not run (%w): check that root can run it by hand", c.Agent, err)
 	default:
-		why := client.Joined(exitCodes[code], stderr.reason(c.Secrets))
+		why := client.Joined(exitCodes[code], reason(stderr, c.Secrets))
 		return fmt.Errorf("%s %s has ended with status %d (%.240s): check its parameters and its credentials", c.Agent, c.Action, code, cmp.Or(why, "no reason given"))
 	}
 }
 
 func (c Call) command(ctx context.Context, path string, action Action) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, path, string(action))
+	cmd := child.Command(ctx, path, string(action))
 	cmd.Dir, cmd.Env = "/", c.environment()
-	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}, time.Second
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd
 }
 
@@ -139,18 +136,9 @@ func (c Call) environment() []string {
 	return env
 }
 
-// tail keeps the end of what is written to it.
-type tail []byte
-
-func (t *tail) Write(b []byte) (int, error) {
-	*t = append(*t, b...)
-	*t = (*t)[max(0, len(*t)-maxOutput):]
-	return len(b), nil
-}
-
 // reason returns the last line that an agent has marked as the reason for its exit. Without one it returns the last line,
 // but only if the agent has no secrets, because a tool's trace may show them in any encoding.
-func (t tail) reason(secrets map[string]string) string {
+func reason(t child.Tail, secrets map[string]string) string {
 	var marked, last string
 	for line := range strings.Lines(string(t)) {
 		if text, isMarked := strings.CutPrefix(line, "ocf-exit-reason:"); isMarked {

@@ -27,6 +27,7 @@ type localChecks struct {
 	bridges map[string]system.BridgeWatch // by device, also of the uplinks of routed cards
 	wiring  func(netip.Addr) wiring.State
 	drives  canary.Dirs
+	command *commandCheck // nil if the server has none
 }
 
 // run checks what the VMs of a view use.
@@ -64,6 +65,12 @@ func (l *localChecks) run(ch *checker, v *judge.View, now time.Time) {
 			}
 		default:
 			continue
+		}
+		if l.command != nil && err == nil && client.LeadsToLAN(t.Kind) {
+			var known bool
+			if known, err = l.command.verdict(); !known {
+				continue
+			}
 		}
 		ch.note(key, TroubleOf(err, err != nil), now)
 	}

@@ -49,6 +49,7 @@ type Monitor struct {
 
 	order   atomic.Pointer[registry.FenceOrder]
 	fencing atomic.Bool
+	command commandCheck
 	lossy   atomic.Pointer[map[string]bool] // see registry.Report
 	narrow  atomic.Pointer[map[string]bool]
 	wired   atomic.Pointer[map[netip.Addr]wiring.State]
@@ -182,6 +183,9 @@ func (hm *Monitor) ProtectedHere(vm string, status control.Status) bool {
 // NewChecks returns the pass that starts a server's checks, and a function that closes their sockets after the last pass.
 func (hm *Monitor) NewChecks() (pass func(context.Context), end func()) {
 	own := &localChecks{devices: hm.local.System, lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]system.BridgeWatch{}, wiring: hm.Wiring}
+	if hm.local.CheckCommand != "" {
+		own.command = &hm.command
+	}
 	return func(ctx context.Context) {
 		if v := hm.View.Load(); v != nil {
 			hm.start(ctx, &hm.local.WaitGroup, v.Targets, v.Nodes, time.Now())

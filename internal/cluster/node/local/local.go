@@ -109,6 +109,8 @@ type Options struct {
 	// Calm is how long a rotation of the CA waits for members of etcd that are off.
 	Calm time.Duration // default: a minute
 	LAN  uplink.Config // how bridges are checked
+	// CheckCommand is a command of the shell that must succeed for this server to reach the guests' clients. It may be empty.
+	CheckCommand string
 	// NoTestFrames keeps the copies on this host from sending test frames through their taps.
 	NoTestFrames bool
 	Log          *slog.Logger
