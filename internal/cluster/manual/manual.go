@@ -86,7 +86,7 @@ func htmlName(name string) string {
 }
 
 var (
-	markdown = parser.New(parser.WithExtensions(extension.TableParser))
+	markdown = parser.New(parser.WithExtensions(extension.NewTableParser()))
 	// renderer leaves out raw HTML, and writes no style attributes, which the dashboard's policy forbids.
 	renderer = html.New(html.WithExtensions(extension.NewTableHTMLRenderer(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute))))
 )

@@ -120,7 +120,7 @@ type Stats struct {
 type compressor struct{ scratch []byte }
 
 func (c *compressor) entry(part event.Part, content []byte) event.Checkpoint {
-	c.scratch = s2.Encode(c.scratch[:cap(c.scratch)], content)
+	c.scratch = s2.Encode(c.scratch[:cap(c.scratch)], content) //nolint:staticcheck // the format of the log and of archives is S2
 	return event.Checkpoint{Part: part, Data: bytes.Clone(c.scratch)}
 }
 
