@@ -116,6 +116,8 @@ func printDead(w io.Writer, a *asks, q client.DeadRequest, answer client.Rescue)
 			return
 		case !answer.Quorum:
 			fmt.Fprintln(w, "This host continues alone. The other machines rejoin by themselves, but switch them on only while they can reach this host.")
+		case len(answer.VMs) == 0:
+			fmt.Fprintln(w, "The confirmation is recorded, and no VM was waiting for it.")
 		}
 		if q.FromStale {
 			printForecasts(w, answer.VMs)

@@ -19,3 +19,14 @@ func TestDryRunOfDeadNeedsQuorumToReassure(t *testing.T) {
 		}
 	}
 }
+
+// An operator repeats the command after an interruption, and must learn that nothing was left to do.
+func TestDeadSaysThatNoVMWaited(t *testing.T) {
+	for waited, vms := range map[bool][]client.Forecast{false: nil, true: {{VM: "db", Text: "continues"}}} {
+		var out strings.Builder
+		err := printDead(&out, &asks{}, client.DeadRequest{}, client.Rescue{Continued: client.Continued{Quorum: true}, VMs: vms})
+		if err != nil || strings.Contains(out.String(), "no VM was waiting") == waited {
+			t.Errorf("with the VMs %v, the command prints %q, %v", vms, &out, err)
+		}
+	}
+}
