@@ -97,8 +97,9 @@ func (r Advisor) adviseAlone() *client.Advice {
 	s := r.Records.Last()
 	silent, unserved := r.silentMachines(s), r.unservedVMs(s)
 	switch seen := r.Health.SeenOnLAN(silent); {
-	case len(s.Nodes) == 0:
-		return nil
+	case len(s.Nodes) == 0: // a release before 0.10 has left no copy of the records
+		return &client.Advice{Text: "This host has no quorum, and no copy of the records yet. Bring back what is missing. " +
+			"If it is really off and stays off, run tandem cluster dead with the names of those machines."}
 	case len(silent) == 0:
 		return r.noteServed(&client.Advice{Down: unserved, Text: "All machines answer, but this host has no quorum with them. If that lasts for more than a minute, run tandem doctor on each."})
 	case r.Health.IsFencing():
