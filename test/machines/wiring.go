@@ -23,7 +23,7 @@ type serverWiring struct {
 
 func (d *daemon) Wire(func()) system.Wiring { return serverWiring{d, make(chan struct{})} }
 
-func (w serverWiring) Keep(cards []wiring.Card) (map[netip.Addr]wiring.State, error) {
+func (w serverWiring) Keep(cards []wiring.Card, _ wiring.Cluster) (map[netip.Addr]wiring.State, error) {
 	states := map[netip.Addr]wiring.State{}
 	for _, c := range cards {
 		for _, ip := range c.Addresses {

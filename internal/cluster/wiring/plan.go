@@ -29,6 +29,7 @@ type guest struct {
 	ip       netip.Addr
 	tap, lan route.Device // zero if there is none
 	onLink   bool
+	shared   bool   // every server is on that LAN, so ARP or neighbour discovery finds the guest wherever it runs
 	tunnel   string // a device other than Ethernet to which a rule sends the guest's packets
 }
 
@@ -44,7 +45,7 @@ func newGuest(network route.Network, c Card, ip netip.Addr) guest {
 	return g
 }
 
-func newPlan(network route.Network, cards []Card) plan {
+func newPlan(network route.Network, cards []Card, cluster Cluster) plan {
 	p := plan{network: network, door: network.Named(doorName), refused: map[netip.Addr]error{}}
 	for _, c := range cards {
 		for _, ip := range c.Addresses {
@@ -52,7 +53,9 @@ func newPlan(network route.Network, cards []Card) plan {
 				p.refused[ip] = err
 				continue
 			}
-			p.guests = append(p.guests, newGuest(network, c, ip))
+			g := newGuest(network, c, ip)
+			g.shared = g.onLink && !c.HasAgent && cluster.isOn(g.lan)
+			p.guests = append(p.guests, g)
 		}
 	}
 	if len(p.guests) == 0 {
@@ -73,6 +76,19 @@ func newPlan(network route.Network, cards []Card) plan {
 	}
 	p.uplinks = slices.DeleteFunc(slices.Clone(network.Devices), func(d route.Device) bool { return !d.Ethernet || !used[d.Index] })
 	return p
+}
+
+// isOn reports whether each other server has an address in a subnet of a device.
+func (c Cluster) isOn(lan route.Device) bool {
+	isNeighbour := func(ip netip.Addr) bool {
+		return slices.ContainsFunc(lan.Subnets, func(subnet netip.Prefix) bool { return subnet.Contains(ip) })
+	}
+	return !slices.ContainsFunc(c.Others, func(server []netip.Addr) bool { return !slices.ContainsFunc(server, isNeighbour) })
+}
+
+// sharesLAN reports whether the packets between two guests pass no router, wherever those run.
+func (g guest) sharesLAN(other guest) bool {
+	return g.shared && other.shared && g.lan.Index == other.lan.Index
 }
 
 // CheckAddress refuses an address that a server needs itself: the address of a router, the oldest address of a device, or the

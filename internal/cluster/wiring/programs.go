@@ -118,7 +118,7 @@ func (p plan) fromTap(tap route.Device) asm.Instructions {
 				}
 				if f != arp {
 					p.stay(b, f, false)
-					p.cross(b, f)
+					p.cross(b, f, g)
 					b.leave(p.exits(g.ip))
 				}
 			})
@@ -175,11 +175,12 @@ func (p plan) stay(b *builder, f family, fromDoor bool) {
 	p.deliver(b, f)
 }
 
-// cross passes a guest's packet to the daemon, if it has to go through another server.
-func (p plan) cross(b *builder, f family) {
+// cross passes a guest's packet to the daemon, if it has to go through another server. While there is no daemon, a packet for another
+// guest is dropped: by an uplink it would leave unencrypted, and a router might answer it with an error.
+func (p plan) cross(b *builder, f family, from guest) {
 	for _, g := range p.guestsOf(f) {
-		if g.Enters {
-			b.ifIn(destination, only(g.ip), func() { b.tryDevice(p.door) })
+		if !from.sharesLAN(g) {
+			b.ifIn(destination, only(g.ip), func() { b.redirect(p.door) })
 		}
 	}
 	b.ifWay(route.Through, func() { b.tryDevice(p.door) })

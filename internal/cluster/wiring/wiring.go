@@ -34,10 +34,15 @@ import (
 // Card is a routed card of the cluster.
 type Card struct {
 	route.Config
-	Enters    bool // the network may deliver its address to this server although the primary is elsewhere, and may not send back what leaves here
+	HasAgent  bool // a provider moves its address, so a subnet that contains the address is no LAN
 	Stuck     bool // its copy here serves nobody, and may never again
 	Running   bool // a copy on this server has opened its tap
 	Announced bool // this server can pass its packets on, so a routing daemon may announce its address
+}
+
+// Cluster is what the wiring needs to know of the servers.
+type Cluster struct {
+	Others [][]netip.Addr // the known addresses of each other server
 }
 
 // State is what a server has made of one address of a card.
@@ -83,7 +88,7 @@ type Server struct {
 func New(changed func()) *Server { return &Server{door: newDoor(), changed: changed} }
 
 // Keep brings the wiring in line with the cluster's cards, and returns the state of each address.
-func (s *Server) Keep(cards []Card) (map[netip.Addr]State, error) {
+func (s *Server) Keep(cards []Card, cluster Cluster) (map[netip.Addr]State, error) {
 	if len(cards) == 0 && s.scanned && len(s.filtered) == 0 {
 		return nil, nil
 	}
@@ -97,7 +102,7 @@ func (s *Server) Keep(cards []Card) (map[netip.Addr]State, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := newPlan(network, cards)
+	p := newPlan(network, cards, cluster)
 	if !s.scanned {
 		s.filtered, s.scanned = filteredOf(network), true
 	}

@@ -25,6 +25,7 @@ type site struct {
 	*testing.T
 	server                 *Server
 	card                   Card
+	cluster                Cluster
 	uplink, private, guest *os.File
 }
 
@@ -60,7 +61,7 @@ func (s *site) open(name string, mac vswitch.MAC) *os.File {
 
 func (s *site) keep(cards ...Card) map[netip.Addr]State {
 	s.Helper()
-	states, err := s.server.Keep(cards)
+	states, err := s.server.Keep(cards, s.cluster)
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -239,18 +240,44 @@ func TestTapMAC(t *testing.T) {
 	}
 }
 
-// A packet for a guest that has moved away takes the tunnel while its address still arrives here.
-func TestGuestToMovedGuest(t *testing.T) {
+// A packet for a guest on another server leaves by the uplink only if all servers share that LAN. Otherwise it takes the tunnel, and is
+// dropped while the daemon is away.
+func TestGuestToGuest(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
 	s := newSite(t)
-	other := cardOf("198.51.100.60")
-	other.Enters = true
-	s.keep(s.card, other)
-	s.write(s.guest, ping(route.GatewayMAC, route.GatewayMAC, guestIP, other.Addresses[0]), ping(route.GatewayMAC, route.GatewayMAC, guestIP, clientIP))
-	if p, _ := s.next(s.uplink); p.To != clientIP {
-		t.Errorf("the packet for %v leaves by the uplink, and needs the network to send it back", p.To)
+	s.ip("neigh add 192.0.2.60 dev eth0 lladdr " + routerMAC.String())
+	neighbour, behindRouter := []netip.Addr{clientIP, netip.MustParseAddr("192.0.2.2")}, []netip.Addr{clientIP}
+	for _, c := range []struct {
+		name, to         string
+		server           []netip.Addr
+		agent, tunnelled bool
+	}{
+		{"one LAN", "192.0.2.60", neighbour, false, false},
+		{"an address of another subnet", "198.51.100.60", neighbour, false, true},
+		{"a server behind a router", "192.0.2.60", behindRouter, false, true},
+		{"a provider's subnet", "192.0.2.60", neighbour, true, true},
+	} {
+		other := cardOf(c.to)
+		other.HasAgent, s.cluster.Others = c.agent, [][]netip.Addr{c.server}
+		s.keep(s.card, other)
+		toOther, way := ping(route.GatewayMAC, route.GatewayMAC, guestIP, other.Addresses[0]), s.uplink
+		if c.tunnelled {
+			way = s.server.current(false)
+		}
+		s.write(s.guest, toOther)
+		if p, _ := s.next(way); p.To != other.Addresses[0] {
+			t.Errorf("%s: got %+v", c.name, p)
+		}
+		s.server.shut()
+		s.write(s.guest, toOther, ping(route.GatewayMAC, route.GatewayMAC, guestIP, clientIP))
+		if !c.tunnelled {
+			s.next(s.uplink)
+		}
+		if p, _ := s.next(s.uplink); p.To != clientIP {
+			t.Errorf("%s: the packet for %v leaves by the uplink", c.name, p.To)
+		}
 	}
 }
 

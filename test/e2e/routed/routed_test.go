@@ -134,27 +134,16 @@ func TestTwoRoutedVMs(t *testing.T) {
 	l := lab.NewFilteredLAN(t)
 	c := connect(l, "10.99.0.50", "fd99::50")
 	l.CreateRouted("copy", "10.99.0.51", "--host", "a") // which is also the address of db's gateway
-	db, follower := l.DatabaseAt("10.99.0.50:6379"), l.DatabaseAt("10.99.0.51:6379")
-	lab.Must(follower.Ask("REPLICAOF 10.99.0.50 6379"))
-	follows := func(when string) {
-		key := strings.ReplaceAll(when, " ", "-")
-		lab.Must(db.Ask("SET " + key + " " + strings.Repeat("x", 5000)))
-		l.Until(when+", the copy follows", 3*time.Minute, func() bool { return lab.Must(follower.Ask("EXISTS "+key)) == ":1" })
-	}
-	connections := func() string {
-		return lab.Must(db.Ask(`EVAL "return {ok=redis.call('info','stats'):match('sync_full.-sync_partial_ok:%d+'):gsub('%s',' ')..''}" 0`))
-	}
-	follows("on one server")
-	before := connections()
+	f := follower{l, l.DatabaseAt("10.99.0.50:6379"), l.DatabaseAt("10.99.0.51:6379")}
+	lab.Must(f.copy.Ask("REPLICAOF 10.99.0.50 6379"))
+	f.follows("on one server")
 	c.move("b")
-	follows("on two servers")
+	f.follows("on two servers")
 	l.Protected("copy")
 	l.PowerOff("b")
 	c.goOn("after the power cut")
-	follows("after the power cut")
-	if after := connections(); after != before || !strings.Contains(after, "sync_full:1") {
-		t.Errorf("the copy has connected again: %q, and before %q", after, before)
-	}
+	f.follows("after the power cut")
+	f.connectedOnce()
 	c.end()
 
 	l.PowerOn("b")

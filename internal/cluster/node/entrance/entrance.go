@@ -35,9 +35,6 @@ import (
 // beaconEvery is how soon an idle primary learns that the network has begun to deliver its packets to another server.
 const beaconEvery = time.Second
 
-// arrivalTime is how long an address may still arrive at a server after the last sign of that. Providers take about a minute to move one.
-const arrivalTime = 90 * time.Second
-
 // stuckTime is how long a copy may be silent or wait for a claim, before its server stops announcing the guest's address. A
 // primary that is cut off from the cluster waits for its claim indefinitely, while its successor serves.
 const stuckTime = time.Second
@@ -68,8 +65,6 @@ type guest struct {
 	copies []string // the other servers that have a copy of the VM
 	// filtered says that the network may accept the address as a source from only one server.
 	filtered bool
-	entered  *atomic.Bool // a packet has come from the network since the last pass
-	arrives  time.Time    // until when the network is expected to deliver the address here
 }
 
 // New connects an Entrance to the parts that it uses.
@@ -90,16 +85,13 @@ func (e *Entrance) Keep(ctx context.Context) error {
 		e.working.Go(e.passOn)
 	}
 	cards, guests := e.survey(s)
-	states, err := e.wiring.Keep(cards)
+	states, err := e.wiring.Keep(cards, e.cluster(s))
 	if err != nil {
 		return err
 	}
 	for ip, g := range guests {
 		g.State = states[ip]
 		g.filtered = g.filtered || !g.OnLink
-		if g.entered.Swap(false) || g.Primary {
-			g.arrives = time.Now().Add(arrivalTime)
-		}
 		guests[ip] = g
 	}
 	e.guests.Store(&guests)
@@ -149,15 +141,23 @@ func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, guests map
 		card := wiring.Card{Config: cfg, Running: own.Status.State != "", Stuck: isUnconfirmed && time.Since(since) >= stuckTime}
 		card.Announced = here && !card.Stuck || slices.ContainsFunc(g.copies, e.links.isUp)
 		for _, ip := range cfg.Addresses {
-			was := (*e.guests.Load())[ip]
-			g.filtered, g.entered, g.arrives = s.AgentOf(v, ip).ID != "", cmp.Or(was.entered, new(atomic.Bool)), was.arrives
-			card.Enters = card.Enters || was.filtered && time.Now().Before(was.arrives)
+			g.filtered = s.AgentOf(v, ip).ID != ""
+			card.HasAgent = card.HasAgent || g.filtered
 			guests[ip] = g
 		}
 		cards = append(cards, card)
 	}
 	e.unconfirmed = unconfirmed
 	return cards, guests
+}
+
+// cluster describes the servers. The addresses at which they get pulses are those on the guests' networks.
+func (e *Entrance) cluster(s *registry.Snapshot) (c wiring.Cluster) {
+	for _, h := range e.records.SnapshotPeers(s) {
+		address, _ := netip.ParseAddr(h.Address) // a name is in no subnet
+		c.Others = append(c.Others, append([]netip.Addr{address.Unmap()}, h.PulseAddresses...))
+	}
+	return c
 }
 
 // beacon sends a packet to each address through the network, to find out where it arrives. It skips the address of a local

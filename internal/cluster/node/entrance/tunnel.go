@@ -63,16 +63,11 @@ func (e *Entrance) dispatch(frame []byte, p route.Packet) {
 	hasCopy := func(server string) bool { return slices.Contains(to.copies, server) }
 	switch mark, marked := route.MarkOf(vswitch.MAC(frame[senderAt:])); {
 	case !marked || mark.Way == route.Returned:
-		if forGuest {
-			to.entered.Store(true)
-		}
 		setMark(frame, route.Mark{Way: route.Forwarded, Server: route.IDOf(e.records.Self())})
 		e.links.send(frame, hasCopy)
 	case forGuest:
 		setMark(frame, route.Mark{Way: route.Passed})
-		if !e.links.send(frame, func(server string) bool { return hasCopy(server) && e.links.heardLately(server) }) {
-			e.leaveHere(frame)
-		}
+		e.links.send(frame, hasCopy) // or it is lost, because it must not leave unencrypted
 	case mark.Way == route.Everywhere && guests[p.From].filtered:
 		setMark(frame, route.Mark{})
 		e.links.send(frame, func(string) bool { return true })

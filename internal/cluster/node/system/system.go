@@ -73,7 +73,7 @@ type Devices interface {
 // Wiring is a wiring.Server. Read and Write pass one frame through its door.
 type Wiring interface {
 	io.ReadWriter
-	Keep([]wiring.Card) (map[netip.Addr]wiring.State, error)
+	Keep([]wiring.Card, wiring.Cluster) (map[netip.Addr]wiring.State, error)
 	Beacon(ip netip.Addr, uplink string)
 	Close()
 }
