@@ -58,6 +58,7 @@ type replicaFlags struct {
 	rehearse   bool
 	follows    bool
 	testFrames string // the name of this machine
+	names      string // directory of the routed guests' names
 	resume     string // a snapshot
 	generation uuid.UUID
 	keep       string // folder for snapshots
@@ -128,6 +129,7 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	fs.BoolVar(&f.follows, "follow-timeout", false, "as a backup, use the timeout of the primary instead of refusing one that differs")
 	fs.BoolVar(&f.rehearse, "rehearse", false, "keep testing that this copy can write to etcd and beside its replicated disks; the status shows the outcome")
 	fs.StringVar(&f.testFrames, "test-frames", "", "name of this machine, with which the taps keep sending test frames that the daemons of other machines answer")
+	fs.StringVar(&f.names, "names", "", "directory in which tandem node keeps the names of the routed guests, and this host's DNS servers")
 	fs.StringVar(&f.disks, "disk-dir", "", "directory of the disks that are given as replicated:ID, which tandem node keeps")
 	fs.BoolVar(&f.checkpoints, "checkpoints", false, "protect an emulated guest by checkpoints, as on KVM; for tests and benchmarks, and for all copies alike")
 	fs.DurationVar(&f.compare, "compare-memory", 0, "with checkpoints: pause the guest this often to hash all its memory, which the backups compare; for tests")
@@ -248,7 +250,7 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 		vm.Loader.Keep, vm.Loader.Disks = f.keep, site.DiskDir(f.disks)
 	}
 	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, OpenEtcd: f.openEtcd, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
-		Rehearse: f.rehearse, TestFrames: f.testFrames, Ended: func(last event.Seq) { f.last = last },
+		Rehearse: f.rehearse, TestFrames: f.testFrames, Names: f.names, Ended: func(last event.Seq) { f.last = last },
 		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Generation: f.generation, Confine: f.enterSandbox, Log: diagnostics()}
 	c.Urgent, c.Replica.FollowsTimeout = vmspec.TimersOf(f.vm.Spec).Urgent, f.follows
 	c.HostCPUs, _ = vmspec.HostCPUs(f.vm.Spec) // it has been checked

@@ -88,6 +88,7 @@ type Copy struct {
 	// Rehearse has the copy keep testing its disk and its arbiter. With the name of its machine in TestFrames, its taps are tested too.
 	Rehearse   bool
 	TestFrames string
+	Names      string // as in site.Config
 
 	// Files; empty for none.
 	Console, Events, Control, Result string
@@ -246,7 +247,7 @@ func (d *Copy) open() (c *running, err error) {
 		}
 	}
 	c.site = site.New(site.Config{VM: c.Name, Owner: c.Owner, Arbiter: c.arbiter, Slots: c.Slots, Snapshots: c.Snapshots, Disks: c.Disks, Wake: c.waker.Wake, Loop: c.waker,
-		TestFrames: c.TestFrames, Certificates: c.TLS})
+		TestFrames: c.TestFrames, Names: c.Names, Certificates: c.TLS})
 	console, err := c.openConsole()
 	if err != nil {
 		return nil, err

@@ -26,7 +26,7 @@ const (
 type Config struct {
 	Addresses []netip.Addr // of the guest: one of IPv4, one of IPv6, or both in that order
 	MTU       int          // in bytes; 0 means the MTU of the server's network
-	DNS       []netip.Addr // the DNS servers that DHCP hands out; none means those of the server
+	DNS       []netip.Addr // the DNS servers that DHCP hands out; none means the gateway's own
 }
 
 // Parse reads ADDRESS[,ADDRESS][,mtu=BYTES][,dns=ADDRESS]…

@@ -5,9 +5,7 @@ package route
 import (
 	"net"
 	"net/netip"
-	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/insomniacslk/dhcp/dhcpv4"
@@ -69,7 +67,7 @@ func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
 		// A subnet of two addresses has no broadcast address of its own (RFC 3021 §2.2). Without this option, dhclient and dhcpcd take
 		// the odd address for it, and Linux refuses that as a router.
 		dhcpv4.WithOption(dhcpv4.OptBroadcastAddress(net.IPv4bcast))}
-	if servers := ofFamily(g.DNS, true); len(servers) > 0 {
+	if servers := ofFamily(g.nameServers(), true); len(servers) > 0 {
 		options = append(options, dhcpv4.WithDNS(asIPs(servers)...))
 	}
 	holds := request.ClientIPAddr.Equal(ip.AsSlice())
@@ -102,7 +100,7 @@ func (g *gateway) lease6(request *dhcpv6.Message, ip netip.Addr, client netip.Ad
 	reply := &dhcpv6.Message{MessageType: dhcpv6.MessageTypeReply, TransactionID: request.TransactionID}
 	reply.AddOption(dhcpv6.OptClientID(id))
 	reply.AddOption(dhcpv6.OptServerID(&dhcpv6.DUIDLL{HWType: iana.HWTypeEthernet, LinkLayerAddr: GatewayMAC[:]}))
-	if servers := ofFamily(g.DNS, false); len(servers) > 0 {
+	if servers := ofFamily(g.nameServers(), false); len(servers) > 0 {
 		reply.AddOption(dhcpv6.OptDNS(asIPs(servers)...))
 	}
 	wanted := request.Options.OneIANA()
@@ -149,32 +147,11 @@ func (g *gateway) advertise() {
 	lifetime := routerTime.Seconds()
 	message := slices.Concat(be.AppendUint16([]byte{routerAdvertisement, 4: usualHops, managed}, uint16(lifetime)), make([]byte, 8),
 		[]byte{optionSourceMAC, 1}, GatewayMAC[:], be.AppendUint32([]byte{optionMTU, 1, 0, 0}, uint32(g.MTU)))
-	if servers := ofFamily(g.DNS, false); len(servers) > 0 {
+	if servers := ofFamily(g.nameServers(), false); len(servers) > 0 {
 		message = be.AppendUint32(append(message, optionDNS, byte(1+2*len(servers)), 0, 0), uint32(lifetime))
 		for _, ip := range servers {
 			message = append(message, ip.AsSlice()...)
 		}
 	}
 	g.reply(Packet{gateway6, allNodes, unix.IPPROTO_ICMPV6, message}.frame(allNodesMAC, GatewayMAC))
-}
-
-// resolverFiles name this server's DNS servers. With systemd-resolved, the first has only a loopback address.
-var resolverFiles = []string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"}
-
-// Resolvers returns the DNS servers of this server that a guest can reach.
-func Resolvers() (list []netip.Addr) {
-	for _, path := range resolverFiles {
-		text, _ := os.ReadFile(path) // a file that is missing names none
-		for line := range strings.Lines(string(text)) {
-			if words := strings.Fields(line); len(words) >= 2 && words[0] == "nameserver" {
-				if ip, err := parseAddress(words[1]); err == nil && len(list) < maxServers {
-					list = append(list, ip)
-				}
-			}
-		}
-		if len(list) > 0 {
-			break
-		}
-	}
-	return list
 }

@@ -27,18 +27,19 @@ var metadata = []netip.Addr{netip.MustParseAddr("fd00:ec2::254"), netip.MustPars
 
 // isForMetadata reports whether a packet goes to a metadata service, and is not a DNS query.
 func isForMetadata(p Packet) bool {
-	const dnsPort = 53
 	d, isUDP := p.datagram()
 	return slices.Contains(metadata, p.To) && (!isUDP || d.to.Port() != dnsPort)
 }
 
 // gateway translates between a guest's Ethernet and its server's tap. It touches no device. One goroutine calls its methods.
 type gateway struct {
-	Config                // with the MTU and the DNS servers filled in
-	guest     vswitch.MAC // the card's address
-	addresses []*address  // in the order of Config.Addresses
-	send      func(event.Frame)
-	replies   [][]byte // for the guest
+	Config                      // with the MTU filled in
+	guest     vswitch.MAC       // the card's address
+	addresses []*address        // in the order of Config.Addresses
+	send      func(event.Frame) // to the tap
+	outlet    func(event.Frame)
+	directory atomic.Pointer[Directory] // never nil
+	replies   [][]byte                  // for the guest
 	arena     event.Arena
 }
 
@@ -75,6 +76,7 @@ var started = time.Now().Add(-time.Second)
 
 func newGateway(cfg Config, guest vswitch.MAC, send func(event.Frame)) *gateway {
 	g := &gateway{Config: cfg, guest: guest, send: send}
+	g.directory.Store(new(Directory))
 	for _, ip := range cfg.Addresses {
 		g.addresses = append(g.addresses, &address{ip: ip, exit: Mark{Way: Everywhere}, routers: routers{asked: map[netip.Addr]time.Time{}}})
 	}
@@ -172,10 +174,14 @@ func (g *gateway) handlePacket(f event.Frame) {
 		g.handleDiscovery(kind, target, station{vswitch.MAC(f.Data), p.To}, p.From)
 		return
 	}
-	if d, ok := p.datagram(); ok && g.handleDHCP(d) {
+	if d, ok := p.datagram(); ok && (g.handleDHCP(d) || g.answerName(d)) {
 		return
 	}
-	if a := g.address(p.From); a != nil && p.To.IsGlobalUnicast() && !isForMetadata(p) {
+	switch a := g.address(p.From); {
+	case a == nil:
+	case slices.Contains(ownResolvers, p.To):
+		g.outlet(f)
+	case p.To.IsGlobalUnicast() && !isForMetadata(p):
 		g.forward(a, f)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/tap"
 	"tandem/internal/machine/event"
+	"tandem/internal/services/netswitch"
 )
 
 // maxSkipped is how many frames one Recv drops, so that a flood can't stop the replica's loop.
@@ -23,8 +24,10 @@ const maxSkipped = 256
 type Port struct {
 	*tap.Tap
 	device  string
+	names   string // where the daemon stores the Directory; may be empty
 	gateway *gateway
-	wake    func() // nil until Start
+	outlet  *netswitch.User // nil until it is needed
+	wake    func()          // nil until Start
 
 	mtu       atomic.Int32
 	advertise atomic.Bool // a router advertisement is due
@@ -33,22 +36,21 @@ type Port struct {
 	following sync.WaitGroup
 }
 
-// Open makes the card's tap. It stays without a carrier until Start.
-func Open(cfg Config, guest vswitch.MAC) (*Port, error) {
+// Open makes the card's tap. It stays without a carrier until Start. names is where the daemon stores the Directory.
+func Open(cfg Config, guest vswitch.MAC, names string) (*Port, error) {
 	network, err := Survey()
 	if err != nil {
 		return nil, err
 	}
 	cfg.MTU = network.MTUFor(cfg)
-	if len(cfg.DNS) == 0 {
-		cfg.DNS = Resolvers()
-	}
 	t, err := tap.Open(tap.Config{Name: cfg.Device(), MTU: cfg.MTU, MAC: GatewayMAC})
 	if err != nil {
 		return nil, err
 	}
-	p := &Port{Tap: t, device: cfg.Device(), gateway: newGateway(cfg, guest, t.Send), closed: make(chan struct{})}
+	p := &Port{Tap: t, device: cfg.Device(), names: names, gateway: newGateway(cfg, guest, t.Send), closed: make(chan struct{})}
+	p.gateway.outlet = p.toOutlet
 	p.SetMTU(cfg.MTU)
+	p.loadNames()
 	var group membership
 	p.note(network, &group)
 	p.following.Go(func() { p.follow(&group) })
@@ -61,13 +63,24 @@ func (p *Port) SetMTU(mtu int) { p.mtu.Store(int32(mtu)) }
 // MTU returns what SetMTU has set.
 func (p *Port) MTU() int { return int(p.mtu.Load()) }
 
-// follow keeps up with the server's uplinks until Close.
+// follow keeps up with the server's uplinks and the cluster's names until Close.
 func (p *Port) follow(group *membership) {
 	defer group.leave()
 	for p.awaitTurn() {
+		p.loadNames()
 		if network, err := Survey(); err == nil {
 			p.note(network, group)
 		}
+	}
+}
+
+// loadNames keeps the names that it has if there are no others.
+func (p *Port) loadNames() {
+	if p.names == "" {
+		return
+	}
+	if d, err := loadDirectory(p.names); err == nil {
+		p.gateway.directory.Store(&d)
 	}
 }
 
@@ -180,6 +193,9 @@ func (p *Port) Recv() (f event.Frame, ok bool) {
 		f.Data, g.replies = g.replies[0], g.replies[1:]
 		return f, true
 	}
+	if f, ok = p.fromOutlet(); ok {
+		return f, true
+	}
 	for range maxSkipped {
 		if f, ok = p.Tap.Recv(); !ok {
 			return f, false
@@ -225,13 +241,12 @@ func (p *Port) Arrivals() (list []Arrival) {
 // Close removes the tap. The packets that still wait in it go to the daemon, because the network may be sending them to
 // this server long after a handover.
 func (p *Port) Close() error {
-	select {
-	case <-p.closed:
+	if p.isClosed() {
 		return nil
-	default:
 	}
 	close(p.closed)
 	p.following.Wait()
+	p.closeOutlet()
 	if p.wake != nil {
 		returned := Mark{Way: Returned}.MAC()
 		for _, f := range p.Unplug() {
@@ -242,4 +257,13 @@ func (p *Port) Close() error {
 		}
 	}
 	return p.Tap.Close()
+}
+
+func (p *Port) isClosed() bool {
+	select {
+	case <-p.closed:
+		return true
+	default:
+		return false
+	}
 }

@@ -7,8 +7,8 @@
 //	                       ║
 //	                      door ── daemon ┄┄ tunnel ┄┄ daemon ── door ══ filter ══ uplink        any other server
 //
-// The gateway is part of the replica, and is all that the guest sees of the network: it answers ARP, neighbour discovery and
-// DHCP, and passes IP packets on unchanged. It keeps no state that a connection needs, so the next primary's gateway can start
+// The gateway is part of the replica, and is all that the guest sees of the network: it answers ARP, neighbour discovery, DHCP
+// and DNS, and passes IP packets on unchanged. It keeps no state that a connection needs, so the next primary's gateway can start
 // empty. The daemon installs the filters (package wiring) and runs the tunnel (package entrance), which it reaches through a tap
 // called the door.
 //

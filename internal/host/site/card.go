@@ -122,8 +122,11 @@ type routedPlug struct {
 	to nic.Routed
 }
 
-func (routedPlug) need(n *confine.Needs) { n.Links = true }
-func (p routedPlug) prepare() error      { return p.site.routed.prepare(p.to.Config, p.index, p.MAC) }
+func (p routedPlug) need(n *confine.Needs) {
+	n.Links, n.Read = true, appendSome(n.Read, p.site.cfg.Names)
+}
+
+func (p routedPlug) prepare() error { return p.site.routed.prepare(p.to.Config, p.index, p.MAC) }
 
 func (p routedPlug) open(event.Epoch) (world.Network, error) {
 	return p.site.routed.start(p.to.Config, p.index, p.MAC, p.site.cfg.Loop)

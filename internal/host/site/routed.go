@@ -15,6 +15,8 @@ import (
 
 // routedCard holds the port of a VM's routed card. A backup opens it at its start, while it still has the rights.
 type routedCard struct {
+	names string // Config.Names
+
 	mu      sync.Mutex
 	port    *route.Port
 	slot    int
@@ -26,7 +28,7 @@ func (r *routedCard) prepare(cfg route.Config, slot int, mac vswitch.MAC) (err e
 	defer r.mu.Unlock()
 	if r.port == nil || r.started {
 		r.slot, r.started = slot, false
-		r.port, err = route.Open(cfg, mac)
+		r.port, err = route.Open(cfg, mac, r.names)
 	}
 	return err
 }

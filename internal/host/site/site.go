@@ -67,6 +67,8 @@ type Config struct {
 	Loop *tap.Loop
 	// TestFrames is this machine's name if its taps are to send test frames, and otherwise empty.
 	TestFrames string
+	// Names is the directory in which a daemon keeps the names of the routed guests; empty for none.
+	Names string
 	// Certificates is the directory of the process's own, to which a daemon adds those of stores; empty for none.
 	Certificates string
 }
@@ -94,7 +96,7 @@ type Site struct {
 
 // New returns a Site.
 func New(cfg Config) *Site {
-	return &Site{cfg: cfg, user: wire.User{Realm: realm(cfg.Arbiter), VM: cfg.VM}, media: map[event.DeviceID]medium{}, replicated: map[string]filedisk.Tracked{}}
+	return &Site{cfg: cfg, routed: routedCard{names: cfg.Names}, user: wire.User{Realm: realm(cfg.Arbiter), VM: cfg.VM}, media: map[event.DeviceID]medium{}, replicated: map[string]filedisk.Tracked{}}
 }
 
 // realm tells VMs of one name apart: the copies of one have the same arbiter, and a VM without

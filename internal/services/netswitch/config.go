@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"strings"
 
 	"tandem/internal/core/vswitch"
 )
@@ -135,14 +134,4 @@ func broadcast(p netip.Prefix) netip.Addr {
 		b[i/8] |= 0x80 >> (i % 8)
 	}
 	return netip.AddrFrom4(b)
-}
-
-// name finds the address of a name, which ends in a dot as DNS writes it.
-func (c Config) name(q string) (netip.Addr, bool) {
-	for _, n := range c.Names {
-		if strings.EqualFold(strings.TrimSuffix(q, "."), strings.TrimSuffix(n.Name, ".")) {
-			return n.IP, true
-		}
-	}
-	return netip.Addr{}, false
 }

@@ -3,7 +3,6 @@
 package netswitch
 
 import (
-	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -11,14 +10,11 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"os"
-	"strings"
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
-	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
 )
 
 const (
@@ -26,20 +22,19 @@ const (
 	dnsTimeout  = 3 * time.Second // for one resolver
 	dnsIdle     = 10 * time.Second
 	maxDNS      = 256 // questions and TCP connections at a time
-	resolvConf  = "/etc/resolv.conf"
 	maxUDPReply = 65535
 )
 
-// serveDNS starts the name server of the gateway. Names of the network it answers
+// serveDNS starts the name server of the gateway at an address. Names of the network it answers
 // itself; other questions go to the host's resolvers as they are, and the answers
 // come back as they are, so that every record type works.
-func (g *gateway) serveDNS() error {
-	at := tcpip.FullAddress{NIC: nic, Addr: g.cfg.Gateway, Port: dnsPort}
-	u, err := gonet.DialUDP(g.stack, &at, nil, ipv4.ProtocolNumber)
+func (g *gateway) serveDNS(ip netip.Addr) error {
+	at := tcpip.FullAddress{NIC: nic, Addr: ip, Port: dnsPort}
+	u, err := gonet.DialUDP(g.stack, &at, nil, protocolOf(ip))
 	if err != nil {
 		return fmt.Errorf("DNS: %w", err)
 	}
-	l, err := gonet.ListenTCP(g.stack, at, ipv4.ProtocolNumber)
+	l, err := gonet.ListenTCP(g.stack, at, protocolOf(ip))
 	if err != nil {
 		u.Close()
 		return fmt.Errorf("DNS: %w", err)
@@ -141,87 +136,27 @@ func writeDNS(w io.Writer, m []byte) error {
 
 // resolve answers a question; nil means that it isn't one.
 func (g *gateway) resolve(network string, question []byte) []byte {
-	var p dnsmessage.Parser
-	h, err := p.Start(question)
-	if err != nil || h.Response {
+	q, ok := parseQuery(question)
+	if !ok {
 		return nil
 	}
-	q, err := p.Question()
-	if err != nil {
-		return nil
-	}
-	if reply, ok := g.resolveOwn(h, q); ok {
+	d := g.directory()
+	if reply, ok := d.answer(q); ok {
 		return reply
 	}
-	for _, r := range g.resolvers() {
+	for _, r := range d.resolvers() {
 		if reply, err := g.ask(network, r, question); err == nil {
 			return reply
 		}
 	}
-	return dnsReply(h, q, dnsmessage.RCodeServerFailure, netip.Addr{})
+	return q.reply(dnsmessage.RCodeServerFailure)
 }
 
-// resolveOwn answers for the names of the network, and for its zone.
-func (g *gateway) resolveOwn(h dnsmessage.Header, q dnsmessage.Question) ([]byte, bool) {
-	name := strings.ToLower(q.Name.String())
-	ip, ok := g.cfg.name(name)
-	switch {
-	case ok && q.Type != dnsmessage.TypeA:
-		return dnsReply(h, q, dnsmessage.RCodeSuccess, netip.Addr{}), true
-	case ok:
-		return dnsReply(h, q, dnsmessage.RCodeSuccess, ip), true
-	case strings.HasSuffix("."+name, "."+Zone+"."):
-		return dnsReply(h, q, dnsmessage.RCodeNameError, netip.Addr{}), true
+func (g *gateway) directory() Directory {
+	if g.outlet != nil {
+		return g.outlet.Directory()
 	}
-	return nil, false
-}
-
-// dnsReply builds a reply with one address or none.
-func dnsReply(h dnsmessage.Header, q dnsmessage.Question, code dnsmessage.RCode, ip netip.Addr) []byte {
-	b := dnsmessage.NewBuilder(nil, dnsmessage.Header{ID: h.ID, Response: true, OpCode: h.OpCode,
-		RecursionDesired: h.RecursionDesired, RecursionAvailable: true, RCode: code})
-	b.EnableCompression()
-	b.StartQuestions()
-	b.Question(q)
-	if ip.IsValid() {
-		b.StartAnswers()
-		b.AResource(dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class, TTL: 60}, dnsmessage.AResource{A: ip.As4()})
-	}
-	m, err := b.Finish()
-	if err != nil {
-		return nil
-	}
-	return m
-}
-
-// resolvers lists the DNS servers to ask.
-func (g *gateway) resolvers() []string {
-	list := g.cfg.Resolvers
-	if len(list) == 0 {
-		list = hostResolvers(resolvConf)
-	}
-	var out []string
-	for _, r := range list {
-		if _, _, err := net.SplitHostPort(r); err != nil {
-			r = net.JoinHostPort(r, "53")
-		}
-		out = append(out, r)
-	}
-	return out
-}
-
-func hostResolvers(file string) (list []string) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if w := strings.Fields(lines.Text()); len(w) >= 2 && w[0] == "nameserver" {
-			list = append(list, w[1])
-		}
-	}
-	return list
+	return Directory{g.cfg.Names, g.cfg.Resolvers}
 }
 
 // ask puts a question to one resolver.

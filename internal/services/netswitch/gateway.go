@@ -55,13 +55,14 @@ const (
 // gateway is the network's own end: a TCP/IP stack that answers for the gateway's
 // address and for every address outside the subnet.
 type gateway struct {
-	cfg   Config
-	emit  func(event.Frame)
-	stack *stack.Stack
-	link  *link
-	dhcp  *dhcp
-	hosts hosts
-	start time.Time
+	cfg    Config
+	outlet *Outlet // nil for the gateway of a subnet
+	emit   func(event.Frame)
+	stack  *stack.Stack
+	link   *link
+	dhcp   *dhcp
+	hosts  hosts
+	start  time.Time
 
 	ctx       context.Context // of everything the gateway has started
 	cancel    context.CancelFunc
@@ -78,27 +79,33 @@ type gateway struct {
 // newGateway builds the stack and starts its services. emit is called with each
 // frame that the gateway sends; it must not block and must not call inject.
 func newGateway(cfg Config, emit func(event.Frame)) (g *gateway, err error) {
-	start := time.Now()
-	g = &gateway{cfg: cfg, emit: emit, dhcp: newDHCP(cfg, start), start: start, hosts: hosts{known: map[netip.Addr]host{}},
-		asking: make(chan struct{}, maxPending), tcp: make(chan struct{}, maxFlowsTCP), udp: flowsUDP{ports: map[netip.AddrPort]*flowUDP{}}}
-	g.ctx, g.cancel = context.WithCancel(context.Background())
-	g.link = &link{mtu: uint32(cfg.MTU), mac: linkAddress(gatewayMAC), emit: emit}
+	g = newStack(cfg, emit, maxFlowsTCP, arp.NewProtocol)
+	g.dhcp = newDHCP(cfg, g.start)
 	defer func() {
 		if err != nil {
 			g.close()
 		}
 	}()
-	g.stack = stack.New(stack.Options{
-		NetworkProtocols:   []stack.NetworkProtocolFactory{ipv4.NewProtocol, arp.NewProtocol},
-		TransportProtocols: []stack.TransportProtocolFactory{tcp.NewProtocol, udp.NewProtocol, icmp.NewProtocol4},
-	})
 	if err := g.setUp(); err != nil {
 		return g, err
 	}
-	if err := g.serveDNS(); err != nil {
+	if err := g.serveDNS(cfg.Gateway); err != nil {
 		return g, err
 	}
 	return g, g.listenForwards()
+}
+
+// newStack returns a gateway whose stack has IPv4 and one more protocol, and is not set up yet.
+func newStack(cfg Config, emit func(event.Frame), flows int, more stack.NetworkProtocolFactory) *gateway {
+	g := &gateway{cfg: cfg, emit: emit, start: time.Now(), hosts: hosts{known: map[netip.Addr]host{}},
+		asking: make(chan struct{}, maxPending), tcp: make(chan struct{}, flows), udp: flowsUDP{ports: map[netip.AddrPort]*flowUDP{}}}
+	g.ctx, g.cancel = context.WithCancel(context.Background())
+	g.link = &link{mtu: uint32(cfg.MTU), mac: linkAddress(gatewayMAC), emit: emit}
+	g.stack = stack.New(stack.Options{
+		NetworkProtocols:   []stack.NetworkProtocolFactory{ipv4.NewProtocol, more},
+		TransportProtocols: []stack.TransportProtocolFactory{tcp.NewProtocol, udp.NewProtocol, icmp.NewProtocol4},
+	})
+	return g
 }
 
 // setUp configures the stack.
@@ -114,7 +121,7 @@ func (g *gateway) setUp() error {
 		// NAT: take packets for, and send packets from, addresses that are elsewhere.
 		{"promiscuous mode", func() tcpip.Error { return s.SetPromiscuousMode(nic, true) }},
 		{"spoofing", func() tcpip.Error { return s.SetSpoofing(nic, true) }},
-		{"neighbors", func() tcpip.Error { return s.SetNUDConfigurations(nic, ipv4.ProtocolNumber, neighborTimes()) }},
+		{"neighbors", g.setNeighborTimes},
 		{"minimum RTO", option(s, tcpip.TCPMinRTOOption(minRTO))},
 		{"maximum RTO", option(s, tcpip.TCPMaxRTOOption(maxRTO))},
 		{"retries", option(s, tcpip.TCPMaxRetriesOption(maxRetries))},
@@ -131,7 +138,7 @@ func (g *gateway) setUp() error {
 			return fmt.Errorf("network stack: %s: %v", step.what, err)
 		}
 	}
-	s.SetRouteTable([]tcpip.Route{{Destination: header.IPv4EmptySubnet, NIC: nic}})
+	s.SetRouteTable([]tcpip.Route{{Destination: header.IPv4EmptySubnet, NIC: nic}, {Destination: header.IPv6EmptySubnet, NIC: nic}})
 	s.SetTransportProtocolHandler(tcp.ProtocolNumber, tcp.NewForwarder(s, 0, maxPending, g.acceptTCP).HandlePacket)
 	s.SetTransportProtocolHandler(udp.ProtocolNumber, g.acceptUDP)
 	for _, l := range g.cfg.Leases {
@@ -166,14 +173,17 @@ func (g *gateway) addAddress(a netip.Addr, peb stack.PrimaryEndpointBehavior) tc
 	}, stack.AddressProperties{PEB: peb})
 }
 
-// neighborTimes makes ARP ask often and give up late: a guest between two
+// setNeighborTimes makes ARP ask often and give up late: a guest between two
 // primaries is silent, not gone.
-func neighborTimes() stack.NUDConfigurations {
+func (g *gateway) setNeighborTimes() tcpip.Error {
+	if g.link.pointToPoint {
+		return nil
+	}
 	c := stack.DefaultNUDConfigurations()
 	c.RetransmitTimer = 100 * time.Millisecond
 	c.MaxMulticastProbes = 100
 	c.MaxUnicastProbes = 100
-	return c
+	return g.stack.SetNUDConfigurations(nic, ipv4.ProtocolNumber, c)
 }
 
 // inject takes a frame that reached the gateway's port. Its data is not kept.

@@ -10,6 +10,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
 )
 
@@ -17,10 +18,11 @@ import (
 // switch. It leaves checksums and segmentation of TCP to whoever receives, as
 // virtio does.
 type link struct {
-	mtu        uint32
-	mac        tcpip.LinkAddress
-	emit       func(event.Frame)
-	dispatcher atomic.Pointer[stack.NetworkDispatcher]
+	mtu          uint32
+	mac          tcpip.LinkAddress
+	pointToPoint bool // it has one guest, whose MAC address the receiver fills in
+	emit         func(event.Frame)
+	dispatcher   atomic.Pointer[stack.NetworkDispatcher]
 }
 
 var (
@@ -64,8 +66,12 @@ func offload(p *stack.PacketBuffer) (o event.Offload) {
 	o.HdrLen = uint16(p.HeaderSize())
 	o.CsumStart = header.EthernetMinimumSize + g.L3HdrLen
 	o.CsumOffset = g.CsumOffset
-	if g.Type == stack.GSOTCPv4 && p.Data().Size() > int(g.MSS) {
-		o.GSOType, o.GSOSize = 1, g.MSS
+	switch {
+	case p.Data().Size() <= int(g.MSS):
+	case g.Type == stack.GSOTCPv4:
+		o.GSOType, o.GSOSize = vswitch.GSOTCPv4, g.MSS
+	case g.Type == stack.GSOTCPv6:
+		o.GSOType, o.GSOSize = vswitch.GSOTCPv6, g.MSS
 	}
 	return o
 }
@@ -89,6 +95,9 @@ func (l *link) Attach(d stack.NetworkDispatcher) {
 // The rest says what kind of card it is.
 
 func (l *link) Capabilities() stack.LinkEndpointCapabilities {
+	if l.pointToPoint {
+		return stack.CapabilityRXChecksumOffload
+	}
 	return stack.CapabilityResolutionRequired | stack.CapabilityRXChecksumOffload
 }
 func (l *link) SupportedGSO() stack.SupportedGSO        { return stack.HostGSOSupported }

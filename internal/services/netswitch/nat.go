@@ -30,6 +30,8 @@ const (
 func (g *gateway) outward(id stack.TransportEndpointID) (to netip.AddrPort, ok bool) {
 	a := id.Local.Addr()
 	switch {
+	case g.outlet != nil:
+		return to, false
 	case a == g.cfg.HostAlias:
 		a = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	case g.cfg.Subnet.Contains(a), a.IsLoopback(), a.IsUnspecified(), a.IsMulticast(), a == broadcastAll:

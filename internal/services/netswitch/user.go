@@ -30,12 +30,16 @@ func NewUser(cfg Config, wake func()) (*User, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &User{offloads: cfg.Offloads, wake: wake, kick: make(chan struct{}, 1), done: make(chan struct{})}
+	u := newUser(cfg.Offloads, wake)
 	if u.gateway, err = newGateway(cfg, u.arrive); err != nil {
 		return nil, err
 	}
-	go u.run()
+	go u.run(u.gateway.inject)
 	return u, nil
+}
+
+func newUser(offloads bool, wake func()) *User {
+	return &User{offloads: offloads, wake: wake, kick: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
 // Addrs are the host addresses of the forwards, in the order of the Config.
@@ -52,7 +56,7 @@ func (u *User) arrive(f event.Frame) {
 }
 
 // run gives the guest's frames to the gateway, off the polled loop.
-func (u *User) run() {
+func (u *User) run(inject func(event.Frame)) {
 	defer close(u.done)
 	var frames []numbered
 	for range u.kick {
@@ -60,7 +64,7 @@ func (u *User) run() {
 		frames = u.out.take(frames)
 		for _, f := range frames {
 			if vswitch.Check(f.Frame) {
-				u.gateway.inject(f.Frame)
+				inject(f.Frame)
 			}
 		}
 	}

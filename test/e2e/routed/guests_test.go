@@ -45,7 +45,8 @@ func watchRouter(l *lab.Lab, match string) (sawNothing func()) {
 	}
 }
 
-// Guests on servers in different subnets keep their connection while each daemon restarts, and the router sees none of its packets.
+// Guests on servers in different subnets find each other by name, and keep their connection while each daemon restarts. The router
+// sees none of its packets.
 func TestGuestsBehindRouter(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -55,7 +56,7 @@ func TestGuestsBehindRouter(t *testing.T) {
 	l.CreateRouted("db", "10.98.0.50", "--host", "a")
 	l.CreateRouted("copy", "10.98.0.60", "--host", "b")
 	f := follower{l, l.DatabaseAt("10.98.0.50:6379"), l.DatabaseAt("10.98.0.60:6379")}
-	lab.Must(f.copy.Ask("REPLICAOF 10.98.0.50 6379"))
+	lab.Must(f.copy.Ask("REPLICAOF db.internal 6379"))
 	f.follows("at first")
 	for _, server := range []string{"a", "b"} {
 		l.Must(syscall.Kill(l.Daemon(server), syscall.SIGKILL))

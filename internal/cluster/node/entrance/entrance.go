@@ -102,7 +102,7 @@ func (e *Entrance) Keep(ctx context.Context) error {
 	}
 	e.keepDialers(ctx, others)
 	e.beacon(guests)
-	return nil
+	return e.storeNames(s)
 }
 
 // knowsAll reports whether the records are complete enough that the wiring of any card which they lack may be removed.

@@ -90,7 +90,7 @@ func (a *Account) folders(state, run string) error {
 		group int
 	}{
 		{run, 0o711, 0}, {filepath.Join(run, "vms"), 0o711, 0}, {filepath.Join(run, keysDir), 0o711, 0}, {state, 0o711, 0}, {filepath.Join(state, "console"), 0o711, 0}, {filepath.Join(state, SnapshotsDir), 0o711, 0}, {filepath.Join(state, DisksDir), 0o711, 0},
-		{filepath.Join(state, arbiterDir), 0o750, int(a.Gid)}, {filepath.Join(state, guardDir), 0o770, int(a.Gid)},
+		{filepath.Join(state, arbiterDir), 0o750, int(a.Gid)}, {filepath.Join(state, guardDir), 0o770, int(a.Gid)}, {filepath.Join(run, namesDir), 0o750, int(a.Gid)},
 	} {
 		if err := errors.Join(os.Chown(f.path, 0, f.group), os.Chmod(f.path, f.mode)); err != nil {
 			return fmt.Errorf("give %s access to the daemon's directories: %w", a.name, err)

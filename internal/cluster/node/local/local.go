@@ -155,7 +155,7 @@ func (lh *Host) UseAccount() (err error) {
 // NewHost returns a Host and makes its directories.
 func NewHost(opt Options) (*Host, error) {
 	for _, dir := range []string{opt.State, filepath.Join(opt.State, "console"), filepath.Join(opt.State, SnapshotsDir), filepath.Join(opt.State, DisksDir), filepath.Join(opt.State, arbiterDir), filepath.Join(opt.State, guardDir),
-		opt.Run, filepath.Join(opt.Run, "vms"), filepath.Join(opt.Run, NotesDir), filepath.Join(opt.Run, keysDir)} {
+		opt.Run, filepath.Join(opt.Run, "vms"), filepath.Join(opt.Run, NotesDir), filepath.Join(opt.Run, keysDir), filepath.Join(opt.Run, namesDir)} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("create the node's directories: %w; run as root, or choose other directories with --state and --run", err)
 		}

@@ -21,6 +21,11 @@ func (lh *Host) ImageStore() image.Store { return image.Store{Dir: lh.Images} }
 
 func (lh *Host) Folder(vm string) string { return filepath.Join(lh.Run, "vms", vm) }
 
+const namesDir = "names"
+
+// NamesDir is where the replicas find the names of the routed guests.
+func (lh *Host) NamesDir() string { return filepath.Join(lh.Run, namesDir) }
+
 func (lh *Host) ConsoleFile(vm string) string { return filepath.Join(lh.State, "console", vm+".log") }
 
 func (lh *Host) PKI(name string) string { return filepath.Join(lh.State, PKIDir, name) }

@@ -30,7 +30,7 @@ func (tb *Table) replicaCommand(p *process, s client.Spec, more []string) (*exec
 		"--listen", p.Address, "--owner", p.Token, "--arbiter", "etcd:"+filepath.Join(tb.local.State, local.EtcdFile), "--tls", p.file("tls"),
 		"--control", p.file("control.sock"), "--events", p.file("events.jsonl"), "--result", p.file("result.json"),
 		"--console", tb.local.ConsoleFile(p.VM), "--snapshots", tb.local.SnapshotsOf(p.VM), "--disk-dir", string(tb.local.DiskDir(p.VM)),
-		"--confine", cmp.Or(tb.local.Confine, "auto"), "--rehearse")
+		"--confine", cmp.Or(tb.local.Confine, "auto"), "--rehearse", "--names", tb.local.NamesDir())
 	if tb.hasEmbeddedEtcd() {
 		cmd.Args = append(cmd.Args, "--etcd-key", string(tb.local.VMKey(p.VM)))
 	}

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package entrance
+
+import (
+	"fmt"
+
+	"tandem/internal/base/release"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/route"
+)
+
+// resolverRelease is the first whose gateways have a resolver.
+const resolverRelease release.Number = 11
+
+// storeNames tells this server's replicas the names of the routed guests, and where to ask for all other names.
+func (e *Entrance) storeNames(s *registry.Snapshot) error {
+	if len(*e.guests.Load()) == 0 {
+		return nil
+	}
+	d := route.NewDirectory(len(s.Before(resolverRelease)) > 0)
+	for _, v := range s.VMs {
+		if cfg, routed := vmspec.Route(v.Spec); routed && !v.Deleted {
+			d.Add(v.Name, cfg)
+		}
+	}
+	if err := d.Store(e.local.NamesDir()); err != nil {
+		return fmt.Errorf("store the names of the routed guests: %w", err)
+	}
+	return nil
+}

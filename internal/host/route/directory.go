@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package route
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/netip"
+	"os"
+	"path/filepath"
+
+	"tandem/internal/base/atomicfile"
+	"tandem/internal/services/netswitch"
+)
+
+// directoryFile is replaced whole, so a replica's sandbox must admit the directory that it is in.
+const directoryFile = "names.json"
+
+// Directory is what the gateways of a server need to answer DNS queries. The daemon keeps it in a file, so that
+// names are resolved while the daemon is stopped.
+type Directory struct {
+	netswitch.Directory
+	// Older are the DNS servers that DHCP hands out while a guest may move to a server of release 0.10, whose gateway has no resolver.
+	Older []netip.Addr `json:",omitempty"`
+}
+
+// NewDirectory returns a directory with this server's resolvers and no guests. mixed says that a machine still runs release 0.10.
+func NewDirectory(mixed bool) (d Directory) {
+	if d.Resolvers = netswitch.NameServers(netswitch.ResolvConf); len(d.Resolvers) == 0 {
+		d.Resolvers = []string{"127.0.0.1"} // resolv.conf(5)
+	}
+	if mixed {
+		d.Older = routable(d.Resolvers)
+	}
+	if mixed && len(d.Older) == 0 {
+		d.Older = routable(netswitch.NameServers("/run/systemd/resolve/resolv.conf"))
+	}
+	return d
+}
+
+func routable(servers []string) (list []netip.Addr) {
+	for _, text := range servers {
+		if ip, err := parseAddress(text); err == nil && len(list) < maxServers {
+			list = append(list, ip)
+		}
+	}
+	return list
+}
+
+// Add gives a VM's addresses the name VM.internal.
+func (d *Directory) Add(vm string, c Config) {
+	for _, ip := range c.Addresses {
+		d.Names = append(d.Names, netswitch.Name{Name: vm + ".internal", IP: ip})
+	}
+}
+
+// Store writes the directory's file into dir, unless it is up to date.
+func (d Directory) Store(dir string) error {
+	text, err := json.Marshal(d)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(dir, directoryFile)
+	if stored, _ := os.ReadFile(path); bytes.Equal(stored, text) { // one that can't be read is written again
+		return nil
+	}
+	return atomicfile.Write(path, 0o644, text)
+}
+
+func loadDirectory(dir string) (d Directory, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, directoryFile))
+	if err == nil {
+		err = json.Unmarshal(text, &d)
+	}
+	return d, err
+}

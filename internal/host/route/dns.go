@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package route
+
+import "net/netip"
+
+const dnsPort = 53
+
+// ownResolvers are the addresses of the gateway's resolver. They are the same on every server, and no network has them.
+var ownResolvers = []netip.Addr{netip.MustParseAddr("169.254.0.53"), netip.MustParseAddr("fd74:616e:6465:6d00::53")}
+
+// nameServers returns the DNS servers that the guest is told to use.
+func (g *gateway) nameServers() []netip.Addr {
+	switch older := g.directory.Load().Older; {
+	case len(g.DNS) > 0:
+		return g.DNS
+	case len(older) > 0:
+		return older
+	}
+	return ownResolvers
+}
+
+// answerName answers a query for the name of a routed guest, and reports whether a datagram is one. It does so whichever server
+// the guest has asked, so the names also work with dns=, and in a guest that has chosen its own DNS servers.
+func (g *gateway) answerName(d datagram) bool {
+	if d.to.Port() != dnsPort || !g.Has(d.from.Addr()) {
+		return false
+	}
+	reply, known := g.directory.Load().Answer(d.data)
+	if known {
+		g.reply(datagram{d.to, d.from, reply}.frame(g.guest, GatewayMAC))
+	}
+	return known
+}

@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package route
+
+import (
+	"bytes"
+	"net"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/net/dns/dnsmessage"
+
+	"tandem/internal/machine/event"
+)
+
+func question(t *testing.T, name string, kind dnsmessage.Type) []byte {
+	m := dnsmessage.Message{Questions: []dnsmessage.Question{{Name: dnsmessage.MustNewName(name), Type: kind, Class: dnsmessage.ClassINET}}}
+	packed, err := m.Pack()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return packed
+}
+
+func datagramIn(frame []byte) datagram {
+	p, _ := ParsePacket(frame)
+	d, _ := p.datagram()
+	return d
+}
+
+// The gateway answers for the names that the daemon has stored, whichever server is asked. It passes all other queries on.
+func TestGuestNames(t *testing.T) {
+	b, dir, stored := newBench(), t.TempDir(), NewDirectory(false)
+	stored.Add("db", Config{Addresses: []netip.Addr{client4, client6}})
+	if err := stored.Store(dir); err != nil {
+		t.Fatal(err)
+	}
+	(&Port{gateway: b.gateway, names: dir}).loadNames()
+	for guest, server := range map[netip.Addr]netip.Addr{guest4: b.DNS[0], guest6: ownResolvers[1]} {
+		for kind, want := range map[dnsmessage.Type]netip.Addr{dnsmessage.TypeA: client4, dnsmessage.TypeAAAA: client6} {
+			sent, replies := b.says(udp(guest, server, dnsPort, question(t, "DB.internal.", kind)).frame(GatewayMAC, guestMAC))
+			if len(sent) != 0 || len(replies) != 1 {
+				t.Fatalf("%v asks %v: %d packets leave, and %d return", guest, server, len(sent), len(replies))
+			}
+			var m dnsmessage.Message
+			d := datagramIn(replies[0])
+			if err := m.Unpack(d.data); err != nil || len(m.Answers) != 1 || !bytes.HasSuffix(d.data, want.AsSlice()) || d.from.Addr() != server {
+				t.Errorf("%v gets %v from %v, %v", guest, m.Answers, d.from, err)
+			}
+		}
+	}
+	if sent, replies := b.says(udp(guest4, b.DNS[0], dnsPort, question(t, "wiki.internal.", dnsmessage.TypeA)).frame(GatewayMAC, guestMAC)); len(sent) != 1 || len(replies) != 0 {
+		t.Errorf("for a name that no guest has, %d packets leave, and %d return", len(sent), len(replies))
+	}
+}
+
+// A guest gets the gateway's resolver, unless its card names others, or it may move to a release that has none.
+func TestNameServers(t *testing.T) {
+	b, older := newBench(), routable([]string{"127.0.0.53", "192.0.2.54"})
+	b.directory.Store(&Directory{Older: older})
+	if got := b.nameServers(); !slices.Equal(got, b.DNS) {
+		t.Errorf("with dns=: %v", got)
+	}
+	b.DNS = nil
+	if got := b.nameServers(); !slices.Equal(got, []netip.Addr{ip("192.0.2.54")}) {
+		t.Errorf("beside release 0.10: %v", got)
+	}
+	b.directory.Store(new(NewDirectory(false)))
+	if got := b.nameServers(); !slices.Equal(got, ownResolvers) {
+		t.Errorf("by default: %v", got)
+	}
+}
+
+// The gateway's resolver asks a server on loopback, for guests of both IP versions.
+func TestResolverOnLoopback(t *testing.T) {
+	server, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	b, d, woken := newBench(), Directory{}, make(chan struct{}, 16)
+	d.Resolvers = []string{server.LocalAddr().String()}
+	b.directory.Store(&d)
+	p := &Port{gateway: b.gateway, wake: func() { woken <- struct{}{} }}
+	p.SetMTU(b.MTU)
+	b.outlet = p.toOutlet
+	defer p.closeOutlet()
+	for i, guest := range []netip.Addr{guest4, guest6} {
+		b.says(udp(guest, ownResolvers[i], dnsPort, question(t, "example.com.", dnsmessage.TypeMX)).frame(GatewayMAC, guestMAC))
+		query := make([]byte, 512)
+		_ = server.SetReadDeadline(time.Now().Add(time.Minute))
+		n, from, err := server.ReadFrom(query)
+		if err != nil {
+			t.Fatal(err)
+		}
+		answer := append(query[:n], "the answer"...)
+		if _, err := server.WriteTo(answer, from); err != nil {
+			t.Fatal(err)
+		}
+		var f event.Frame
+		for ok := false; !ok; f, ok = p.fromOutlet() {
+			<-woken
+		}
+		if got := datagramIn(f.Data); !bytes.Equal(got.data, answer) || got.to.Addr() != guest || !bytes.HasPrefix(f.Data, guestMAC[:]) {
+			t.Errorf("%v gets %+v", guest, got)
+		}
+	}
+}

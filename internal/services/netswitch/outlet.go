@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package netswitch
+
+import (
+	"encoding/binary"
+	"fmt"
+	"net/netip"
+
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
+	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
+	"gvisor.dev/gvisor/pkg/tcpip/network/ipv6"
+	"gvisor.dev/gvisor/pkg/tcpip/stack"
+
+	"tandem/internal/machine/event"
+)
+
+// An outlet's buffers count against the memory limit of a replica, so it has fewer and smaller ones than a switch.
+const (
+	outletFlows  = 256
+	outletBuffer = receiveBuffer / 4
+)
+
+// Outlet describes the gateway's name server without its subnet, for a guest that gets ARP and DHCP from somebody else (package route).
+type Outlet struct {
+	NameServers []netip.Addr     // the addresses at which it answers DNS queries
+	MTU         int              // of the guest, in bytes
+	Directory   func() Directory // is called for each query, on any goroutine
+}
+
+// Open starts the outlet. Its frames have offloads, and the caller fills in their MAC addresses. wake is as for NewUser.
+func (o Outlet) Open(wake func()) (*User, error) {
+	u := newUser(true, wake)
+	g := newStack(Config{MTU: o.MTU}, u.arrive, outletFlows, ipv6.NewProtocol)
+	u.gateway, g.outlet, g.link.pointToPoint = g, &o, true
+	if err := g.setUpOutlet(); err != nil {
+		g.close()
+		return nil, err
+	}
+	go u.run(g.injectPacket)
+	return u, nil
+}
+
+func (g *gateway) setUpOutlet() error {
+	if err := g.setUp(); err != nil {
+		return err
+	}
+	for _, limit := range []func() tcpip.Error{
+		option(g.stack, tcpip.TCPReceiveBufferSizeRangeOption{Min: 4 << 10, Default: outletBuffer, Max: outletBuffer}),
+		option(g.stack, tcpip.TCPSendBufferSizeRangeOption{Min: 4 << 10, Default: outletBuffer, Max: outletBuffer}),
+	} {
+		if err := limit(); err != nil {
+			return fmt.Errorf("network stack: buffers: %v", err)
+		}
+	}
+	for _, ip := range g.outlet.NameServers {
+		own := tcpip.ProtocolAddress{Protocol: protocolOf(ip), AddressWithPrefix: netip.PrefixFrom(ip, ip.BitLen())}
+		if err := g.stack.AddProtocolAddress(nic, own, stack.AddressProperties{}); err != nil {
+			return fmt.Errorf("network stack: address %v: %v", ip, err)
+		}
+		if err := g.serveDNS(ip); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func protocolOf(ip netip.Addr) tcpip.NetworkProtocolNumber {
+	if ip.Is4() {
+		return ipv4.ProtocolNumber
+	}
+	return ipv6.ProtocolNumber
+}
+
+// injectPacket gives the stack the IP packet in a frame.
+func (g *gateway) injectPacket(f event.Frame) {
+	g.link.deliver(tcpip.NetworkProtocolNumber(binary.BigEndian.Uint16(f.Data[12:])), f.Data[header.EthernetMinimumSize:])
+}
