@@ -69,7 +69,7 @@ type Spec struct {
 	// Replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or `empty` for an empty drive.
 	Disks []Disk   `json:"disks,omitempty"`
 	Sizes []uint64 `json:"disk_sizes,omitempty"` // bytes, as a protected disk tells them to its owner only
-	// The first network card: route:ADDRESS[,ADDRESS], switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an
+	// The first network card: route:ADDRESS[,ADDRESS], route:private[,ADDRESS], switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an
 	// optional ,mac=ADDRESS and ,vlan=ID.
 	Network  string `json:"network,omitempty"`
 	Service  uint16 `json:"service_port,omitempty"` // TCP port of the guest to monitor; samples report whether it accepts connections

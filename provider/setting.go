@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strconv"
@@ -126,7 +127,25 @@ func (s setting) fields(spec client.Spec) client.Changes {
 
 // differs reports whether the setting has different effects in two specs.
 func (s setting) differs(a, b client.Spec) bool {
+	if leavesAddress(a) || leavesAddress(b) {
+		a, b = withoutPrivateAddress(a), withoutPrivateAddress(b)
+	}
 	return !reflect.DeepEqual(s.fields(effective(a)), s.fields(effective(b)))
+}
+
+// leavesAddress reports whether a spec has a private card that takes whichever address the cluster gives it.
+func leavesAddress(spec client.Spec) bool {
+	card, _ := vmspec.Route(spec)
+	return card.Private && len(card.Addresses) == 0
+}
+
+func withoutPrivateAddress(spec client.Spec) client.Spec {
+	var cards []string
+	for _, card := range vmspec.Cards(spec) {
+		cards = append(cards, card.WithPrivateAddress(netip.Addr{}).String())
+	}
+	spec.SetNetworks(cards)
+	return spec
 }
 
 // effective returns a spec in which equal settings are written alike.

@@ -148,6 +148,18 @@ func TestSettingsRoundTrip(t *testing.T) {
 	}
 }
 
+// The address that the cluster has given to a private card is no change, unless the configuration names another.
+func TestPrivateAddressIsNoDrift(t *testing.T) {
+	network := settings[slices.IndexFunc(settings, func(s setting) bool { return s.JSON == "network" })]
+	stored := client.Spec{Network: "route:private,10.237.3.4"}
+	for configured, want := range map[string]bool{"route:private": false, "route:private,10.237.3.4": false,
+		"route:private,10.237.3.5": true, "route:private,mtu=1400": true, "route:10.237.3.4": true} {
+		if got := network.differs(client.Spec{Network: configured}, stored); got != want {
+			t.Errorf("%s differs: %v", configured, got)
+		}
+	}
+}
+
 // daemon stands in for a cluster, and lists the requests that could change something.
 type daemon struct {
 	answer  func(request string) (any, error)

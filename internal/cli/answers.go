@@ -14,6 +14,8 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 )
 
 // describeAnswers prints whether the guest answers and whether a failover would work.
@@ -28,10 +30,11 @@ func describeAnswers(w io.Writer, v client.VMInfo, now time.Time) {
 	if v.FailoverSeconds > 0 && !v.Conditions.Has(condition.NoWitness, condition.NoArbiter) {
 		fmt.Fprintf(w, "pause\tabout %.0f ms if a server lost power now\n", 1000*v.FailoverSeconds)
 	}
+	onlyPrivate := len(v.Spec.Networks()) == 1 && vmspec.FirstCard(v.Spec).Kind() == nic.KindPrivate // which uses no switch port
 	for _, b := range v.Backups() {
 		if at, has := v.FailoverWorks.Served[b.Node]; has {
 			fmt.Fprintf(w, "served\tfrom %s until %s\n", b.Node, at.Local().Format(time.DateTime))
-		} else if v.GuestAnswers.Verdict == client.Yes {
+		} else if v.GuestAnswers.Verdict == client.Yes && !onlyPrivate {
 			fmt.Fprintf(w, "served\tnever from %s: to test its switch port, run tandem migrate %s --to %[1]s\n", b.Node, v.Name)
 		}
 	}

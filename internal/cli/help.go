@@ -103,7 +103,7 @@ var choices = map[string][]string{
 	"kill":    {"primary", "backup", "both", "stopped", "switch"},
 	"role":    {"view", "operate", "admin"},
 	"format":  {"text", "json"}, // of the demo
-	"network": {"user", "none", "route:", "switch:", "tap:"},
+	"network": {"user", "none", "route:", "route:private", "switch:", "tap:"},
 	"reads":   {"log", "backup"},
 	"disks":   {"shared", "replicated"},
 }

@@ -53,7 +53,7 @@ func (l *PlainLAN) SendTestFrames(c *Cluster) {
 func (l *PlainLAN) Describe(r *Replica, s *control.Status) {
 	card := vmspec.FirstCard(r.Spec)
 	for _, ip := range card.Network().Addresses() {
-		if r.Primary && !r.Machine.OffLAN {
+		if r.Primary && !r.Machine.OffLAN && card.Kind() != nic.KindPrivate {
 			s.Arrivals = append(s.Arrivals, control.Arrival{Address: ip, Direct: new(0.0), Asked: true})
 		}
 	}
@@ -73,10 +73,15 @@ func (l *PlainLAN) Describe(r *Replica, s *control.Status) {
 
 // Ask implements World. Only a routed guest answers, because only its address is known.
 func (l *PlainLAN) Ask(m *Machine, q probe.Question) (o probe.Outcome) {
+	card, routed := q.Card.Route()
 	answers := func(r *Replica) bool {
-		return r.VM == q.VM && r.Serves() && (r.Machine == m || l.Carries(r.Machine, m))
+		carried := l.Carries(r.Machine, m)
+		if card.Private { // the tunnel takes the cluster's network, and needs both daemons
+			carried = r.Machine.Runs() && m.Reaches(r.Machine)
+		}
+		return r.VM == q.VM && r.Serves() && (r.Machine == m || carried)
 	}
-	if q.Card.Kind() == nic.KindRouted && q.Test == client.TestAddress && slices.ContainsFunc(m.cluster.Replicas(), answers) {
+	if routed && q.Test == client.TestAddress && slices.ContainsFunc(m.cluster.Replicas(), answers) {
 		o.Answering = q.Stations
 	}
 	return o

@@ -105,6 +105,8 @@ func (c *Cluster) network(vm string, kind nic.Kind) string {
 		return "tap:" + vm + "0"
 	case nic.KindBridge:
 		return "tap:" + vm + "0,bridge=br0"
+	case nic.KindPrivate:
+		return "route:private"
 	case nic.KindRouted:
 		if c.lastAddress = c.lastAddress.Next(); !c.lastAddress.IsValid() {
 			c.lastAddress = FirstAddress

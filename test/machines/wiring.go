@@ -28,7 +28,9 @@ func (w serverWiring) Keep(cards []wiring.Card, _ wiring.Cluster) (map[netip.Add
 	for _, c := range cards {
 		for _, ip := range c.Addresses {
 			states[ip] = wiring.State{Uplink: "eth0", OnLink: true}
-			if r, is := w.world.(Router); is {
+			if c.Private {
+				states[ip] = wiring.State{Private: true}
+			} else if r, is := w.world.(Router); is {
 				w.locked(func() { states[ip] = r.Wiring(w.machine, ip) })
 			}
 		}

@@ -39,6 +39,7 @@ func (d *Doctor) routed(ctx context.Context) (grade, found, remedy string) {
 		cfg, _ := vmspec.Route(v.Spec)
 		for _, ip := range cfg.Addresses {
 			facts := observeRouted(ctx, network, host, v, ip)
+			facts.private = cfg.Private
 			for _, f := range append(judgeRouted(facts, rules), checkCloudInit(os.DirFS("/"), ip, facts.onLink)...) {
 				about := fmt.Sprintf("%v of %s: ", ip, v.Name)
 				if f.Grade == gradeOK || f.Grade == gradeSkipped {
@@ -69,6 +70,7 @@ type routedFacts struct {
 	ip       netip.Addr
 	uplink   string
 	onLink   bool
+	private  bool
 	troubles []string // that the daemon reports, each with its remedy after a colon
 	own      bool     // the host has the address itself
 	earlier  string   // a tc filter on the uplink that comes before tandem's
@@ -117,7 +119,7 @@ func judgeRouted(f routedFacts, rules string) (fs findings) {
 		cause, remedy, _ := strings.Cut(trouble, ": ")
 		fs.add(GradeFailure, remedy, "%s", cause)
 	}
-	if f.uplink == "" {
+	if f.uplink == "" && !f.private {
 		fs.add(GradeFailure, "check this host's addresses and routes", "no Ethernet device has its subnet, or a route to a router")
 	}
 	if f.own {
@@ -129,6 +131,9 @@ func judgeRouted(f routedFacts, rules string) (fs findings) {
 	where := "needs BGP or an address agent, behind " + f.uplink
 	if f.onLink {
 		where = "is on the LAN of " + f.uplink
+	}
+	if f.private {
+		where = "is private"
 	}
 	if f.off {
 		fs.add(gradeSkipped, "", "%s, and was not probed because its VM does not run", where)
@@ -159,6 +164,9 @@ func judgeProbe(f routedFacts, rules string) (fs findings) {
 	}
 	switch {
 	case f.probe == nil || len(fs) > 0:
+	case silent && f.private:
+		fs.add(gradeWarning, "if the guest has booted, check that the daemons reach each other, and that this host's firewall admits answers on the devices tandem-*",
+			"it does not answer this host's probes")
 	case silent:
 		fs.add(gradeWarning, fmt.Sprintf("if the guest has booted, check that the network delivers the address and passes UDP port %d", route.ProbePort),
 			"it does not answer this host's probes")

@@ -24,6 +24,8 @@ func TestJudgeRouted(t *testing.T) {
 		{routedFacts{probe: route.ErrSilent}, ufw + docker, gradeWarning, "check that the network delivers"},
 		{routedFacts{probe: route.ErrSilent}, `type filter hook egress device "eth0"`, GradeFailure, "egress chain"},
 		{routedFacts{probe: route.ErrSilent, earlier: "bpf"}, "", GradeFailure, "tc filter"},
+		{routedFacts{private: true}, "", gradeOK, "is private"},
+		{routedFacts{private: true, probe: route.ErrSilent}, "", gradeWarning, "the daemons reach each other"},
 		{routedFacts{own: true}, "", gradeWarning, "has the address itself"},
 		{routedFacts{troubles: []string{"eth0 has no carrier: check the cable"}}, "", GradeFailure, "check the cable"},
 		{routedFacts{probe: route.ErrNoWay}, "", gradeWarning, "could not be checked"},

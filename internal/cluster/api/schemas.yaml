@@ -1016,7 +1016,7 @@
         "memory_target": {"type":"integer","format":"int64","description":"bytes of memory that the guest is asked to use (ballooning); 0 for all"}
         "disks": {"items":{"type":"string"},"type":"array","description":"Replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or `empty` for an empty drive."}
         "disk_sizes": {"items":{"type":"integer","format":"int64"},"type":"array","description":"bytes, as a protected disk tells them to its owner only"}
-        "network": {"type":"string","description":"The first network card: route:ADDRESS[,ADDRESS], switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an optional ,mac=ADDRESS and ,vlan=ID."}
+        "network": {"type":"string","description":"The first network card: route:ADDRESS[,ADDRESS], route:private[,ADDRESS], switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an optional ,mac=ADDRESS and ,vlan=ID."}
         "service_port": {"type":"integer","description":"TCP port of the guest to monitor; samples report whether it accepts connections"}
         "terminal": {"type":"string","enum":["uart","virtio"]}
         "engine": {"type":"string","enum":["interpreter","jit","kvm"],"description":"A change from or to kvm needs the VM to be off."}

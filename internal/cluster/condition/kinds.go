@@ -129,6 +129,7 @@ type Variant string
 // The variants.
 const (
 	OnRoutedCard  Variant = "for a routed card"
+	OnPrivateCard Variant = "for a private card"
 	WithAgent     Variant = "for an address with an agent"
 	WithoutLink   Variant = "while the card's link is down"
 	WithoutDaemon Variant = "while the daemon of the primary's host does not report"

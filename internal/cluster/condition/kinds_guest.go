@@ -24,6 +24,7 @@ var (
 		Remedy: "Check the firewall, the bridge or uplink, and the switch port of {host}.",
 		Variants: Variants{
 			OnRoutedCard:  "Check where the network sends {subject}, and with BGP the routing daemon on {primary}.",
+			OnPrivateCard: checkTunnel,
 			WithoutDaemon: "Start the daemon on {host}. The guest may well be running, and keeps its connections.",
 			WithAgent:     "A provider may take a minute. If it takes longer, check the agent's parameters on {primary}; tandem events {vm} shows its calls."},
 		Guide: "operations.md#servers-that-are-half-dead", Commands: []string{seeTests, seeDoctor}})
@@ -59,15 +60,17 @@ var (
 		Guide:  "monitoring.md#check-the-service", Commands: []string{seeTests, seeConsole, resetIfHung}})
 	PathUnproven = guestKinds.declare("path-unproven", Meaning{
 		Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtPath, Traits: Probed | InGuest | Outside | ClientPath, Message: notify.Unknown,
-		Means:    "The primary's host may be cut off from the guest's LAN.",
-		Remedy:   "Check the switch ports of both servers. If clients are served, run tandem ft accept {vm}.",
-		Variants: Variants{OnRoutedCard: "Check that router, and its ARP entry for the guest. If clients are served, run tandem ft accept {vm}."},
-		Guide:    "monitoring.md#accept-a-vm-that-is-unproven", Commands: []string{seeTests, accept}})
+		Means:  "The primary's host may be cut off from the guest's LAN.",
+		Remedy: "Check the switch ports of both servers. If clients are served, run tandem ft accept {vm}.",
+		Variants: Variants{OnPrivateCard: checkTunnel,
+			OnRoutedCard: "Check that router, and its ARP entry for the guest. If clients are served, run tandem ft accept {vm}."},
+		Guide: "monitoring.md#accept-a-vm-that-is-unproven", Commands: []string{seeTests, accept}})
 	TakeoverUnproven = guestKinds.declare("takeover-unproven", Meaning{
 		Severity: warning, Status: StatusUnproven, Affects: Failover, Doubt: client.DoubtTakeover, Message: notify.Unknown,
-		Means:  "The backup's host may be cut off from the guest's LAN.",
-		Remedy: "Check the switch port of {host}. If it is right, run tandem ft accept {vm}.",
-		Guide:  "monitoring.md#accept-a-vm-that-is-unproven", Commands: []string{seeTests, accept}})
+		Means:    "The backup's host may be cut off from the guest's LAN.",
+		Remedy:   "Check the switch port of {host}. If it is right, run tandem ft accept {vm}.",
+		Variants: Variants{OnPrivateCard: checkTunnel},
+		Guide:    "monitoring.md#accept-a-vm-that-is-unproven", Commands: []string{seeTests, accept}})
 	AddressImmovable = guestKinds.declare("address-immovable", Meaning{Severity: warning, Status: StatusUnproven, Affects: Failover, Message: notify.Unprotected,
 		Means:  "The agent of a routed address fails its rehearsal on a backup's server, so clients would not find the VM there.",
 		Remedy: "Repair the agent or its credentials on {host}, and run tandem address test {vm}.",
@@ -148,3 +151,5 @@ var (
 		Variants: Variants{OnRoutedCard: "At a provider, run tandem address set. With BGP, test a failover, and then run tandem ft accept {vm}."},
 		Guide:    "monitoring.md#accept-a-vm-that-is-unproven", Commands: []string{seeTests, accept}})
 )
+
+const checkTunnel = "Check that the daemons reach each other, and that each server's firewall admits answers on the devices tandem-*."

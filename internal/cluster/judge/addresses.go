@@ -23,7 +23,7 @@ func (ev *vmEvidence) addressRules(i *client.VMInfo) (list []condition.Finding) 
 		return nil
 	}
 	card, _ := vmspec.Route(i.Spec)
-	for _, address := range card.Addresses {
+	for _, address := range card.Public() {
 		of := client.RoutedAddress{VM: i.Name, Address: address}
 		agent, primary := s.AgentOf(i.VM, address), s.Claims[i.Name].Node
 		if !sv.alive[primary] || !s.Copies[i.Name][primary].Alive {
@@ -149,7 +149,7 @@ func AddressesThrough(s *registry.Snapshot, host string, now time.Time) (list []
 		if !s.Copies[v.Name][primary].Alive {
 			continue
 		}
-		for _, address := range card.Addresses {
+		for _, address := range card.Public() {
 			of := client.RoutedAddress{VM: v.Name, Address: address}
 			r := s.AddressReport(primary, of)
 			found := condition.List(v.Name, arrivalRule(of, primary, r.Arrival))

@@ -35,7 +35,7 @@ func segmentName(in registry.Segment) string {
 func (ev *vmEvidence) lanRules() (list []condition.Finding) {
 	for _, in := range ev.segments {
 		r := ev.reachIn(in)
-		f := condition.Finding{Subject: segmentName(in), Evidence: r.Detail, Host: ev.primary.name}
+		f := condition.Finding{Subject: segmentName(in), Evidence: r.Detail, Host: ev.primary.name, Variant: ev.pathVariant(in)}
 		switch {
 		case r.Verdict == client.Yes:
 			continue
@@ -102,6 +102,7 @@ func (ev *vmEvidence) takeoverRules(o *observer) (list []condition.Finding) {
 			add(condition.BackupTested, o.name, "is being tested", a.Detail)
 		case client.DoubtTakeover:
 			add(condition.TakeoverUnproven, subject, "may be cut off from "+ev.lanName(in), a.Detail)
+			list[len(list)-1].Variant = ev.pathVariant(in)
 		case client.DoubtUnrehearsed:
 			f := condition.Finding{Kind: condition.Unrehearsed, Subject: subject, Host: o.name, Evidence: a.Detail}
 			f.Summary, f.Variant = ev.rules(in.Card).unrehearsed(o.name, in)

@@ -31,11 +31,17 @@ type cardRules interface {
 // rulesByKind implements nic.Cases. The hosts reach a guest on the networks without rules only through its checks.
 type rulesByKind struct{ ev *vmEvidence }
 
-func (rulesByKind) None() cardRules                 { return nil }
-func (rulesByKind) User() cardRules                 { return nil }
-func (rulesByKind) Switch(nic.Switch) cardRules     { return nil }
-func (k rulesByKind) Tap(t nic.Tap) cardRules       { return tapRules{k.ev, t} }
-func (k rulesByKind) Routed(r nic.Routed) cardRules { return routedRules{k.ev, r} }
+func (rulesByKind) None() cardRules             { return nil }
+func (rulesByKind) User() cardRules             { return nil }
+func (rulesByKind) Switch(nic.Switch) cardRules { return nil }
+func (k rulesByKind) Tap(t nic.Tap) cardRules   { return tapRules{k.ev, t} }
+
+func (k rulesByKind) Routed(r nic.Routed) cardRules {
+	if r.Config.Private {
+		return privateRules{routedRules{k.ev, r}}
+	}
+	return routedRules{k.ev, r}
+}
 
 // network returns that of a card. The number may come from a report about an earlier definition of the VM.
 func (ev *vmEvidence) network(card int) nic.Network {

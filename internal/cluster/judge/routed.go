@@ -104,6 +104,27 @@ func (ev routedRules) takeover(o *observer, in registry.Segment) client.Answer {
 	return attached
 }
 
+// privateRules are those of a private card. Only the servers ask its guest, through the tunnel that the other guests' packets take.
+type privateRules struct{ routedRules }
+
+func (privateRules) networkName(registry.Segment) string { return "the other servers" }
+
+func (ev privateRules) device() (name, toCheck string) {
+	return ev.card.Config.Device(), "that host's firewall, and its connections to the other servers"
+}
+
+func (privateRules) thirdParty(registry.Segment) (_ registry.Finding, fails bool, causes string) {
+	return registry.Finding{}, false, "the guests on other servers may not reach it"
+}
+
+// pathVariant returns the variant for the findings about the way to a card.
+func (ev *vmEvidence) pathVariant(in registry.Segment) condition.Variant {
+	if ev.network(in.Card).Kind() == nic.KindPrivate {
+		return condition.OnPrivateCard
+	}
+	return ""
+}
+
 // withRoutedVariant words the findings of a silent guest whose only card is routed. tandem is its DHCP server. And while the daemon of
 // its primary's host is away, nobody asks the guest directly, and no packet that has entered at another server reaches it.
 func (ev *vmEvidence) withRoutedVariant(list []condition.Finding) []condition.Finding {

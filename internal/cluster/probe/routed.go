@@ -49,6 +49,9 @@ func (w *watch) askRouted(card int) {
 		return
 	}
 	w.ask(client.TestAddress, q, w.guestPause(), onPrimary.Passes())
+	if cfg.Private { // it is on no network, and a witness has no way to it
+		return
+	}
 	if w.here.Status != nil {
 		uplink := q
 		uplink.LAN.Bridge, uplink.Stations = cfg.Device(), []registry.Station{{IP: cfg.Addresses[0]}}

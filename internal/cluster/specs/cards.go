@@ -5,6 +5,7 @@ package specs
 import (
 	"fmt"
 	"net/http"
+	"net/netip"
 	"slices"
 
 	"tandem/client"
@@ -33,7 +34,9 @@ func HasCard(s client.Spec, kinds ...nic.Kind) bool {
 }
 
 // HasTap reports whether a VM's replicas open a tap device.
-func HasTap(s client.Spec) bool { return HasCard(s, nic.KindTap, nic.KindBridge, nic.KindRouted) }
+func HasTap(s client.Spec) bool {
+	return HasCard(s, nic.KindTap, nic.KindBridge, nic.KindRouted, nic.KindPrivate)
+}
 
 // CheckMACs refuses a MAC address that another card has on the same bridge or switch.
 func CheckMACs(s *registry.Snapshot, v client.VM) error {
@@ -59,7 +62,8 @@ func CheckMACs(s *registry.Snapshot, v client.VM) error {
 }
 
 // RenewCards changes the cards of a copy of a VM so that it can run beside the original. Their MAC addresses, and the names of the
-// taps that tandem adds to a bridge, are derived from the copy's name. A routed card is disconnected.
+// taps that tandem adds to a bridge, are derived from the copy's name. A routed card is disconnected, and a private one
+// needs a new address.
 func RenewCards(v *client.VM) {
 	cards := vmspec.Cards(v.Spec)
 	if len(cards) == 0 {
@@ -73,6 +77,7 @@ func RenewCards(v *client.VM) {
 		if c.Network().Announces() == nic.OwnAddresses {
 			c = c.On(nic.None{})
 		}
+		c = c.WithPrivateAddress(netip.Addr{})
 		c.MAC = [6]byte{}
 		if len(cards) == 1 && c.Kind() == nic.KindNone { // without an option this would mean no card
 			c.MAC = id

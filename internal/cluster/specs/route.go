@@ -13,11 +13,15 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
+	"tandem/internal/host/route"
 )
 
 // CheckRoute refuses a routed card whose address is taken.
 func CheckRoute(s *registry.Snapshot, v client.VM) error {
 	card, _ := vmspec.Route(v.Spec)
+	if err := checkPrivate(s, card); err != nil {
+		return err
+	}
 	for _, address := range card.Addresses {
 		if at := slices.IndexFunc(s.Nodes, func(h client.Node) bool { return hasAddress(h, address) }); at >= 0 {
 			return api.Failf(http.StatusConflict, "%v is the address of the machine %s: give the VM an address of its own", address, s.Nodes[at].Name)
@@ -54,9 +58,13 @@ func UnplugRoute(v *client.VM) {
 // LostRoute returns a warning if v was made from a VM with a routed card, whose Spec is first, and has a disconnected card instead.
 func LostRoute(v client.VM, first client.Spec) (warnings []string) {
 	card, had := vmspec.Route(first)
-	if _, has := vmspec.Route(v.Spec); !had || has || !HasCard(v.Spec, nic.KindNone) {
+	if _, has := vmspec.Route(v.Spec); !had || len(card.Addresses) == 0 || has || !HasCard(v.Spec, nic.KindNone) {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s does not take the routed address %v, so its card has no cable: while it is off, connect it with tandem set %[1]s --network route:ADDRESS",
-		v.Name, card.Addresses[0])}
+	instead := "ADDRESS"
+	if card.Private {
+		instead = route.Private
+	}
+	return []string{fmt.Sprintf("%s does not take the routed address %v, so its card has no cable: while it is off, connect it with tandem set %[1]s --network route:%[3]s",
+		v.Name, card.Addresses[0], instead)}
 }

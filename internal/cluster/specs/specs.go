@@ -120,7 +120,7 @@ func checkClustered(q client.CreateRequest) error {
 	case len(s.MoreNetworks) > 0 && s.Network == "":
 		return errors.New("more_networks lists the cards after the first: give the first one as network")
 	case HasCard(s, nic.KindUser):
-		return errors.New("--network user would not survive a failover: give a cluster's VM route:ADDRESS, switch:ADDRESS, tap:NAME or none")
+		return errors.New("--network user would not survive a failover: give a cluster's VM route:ADDRESS, route:private, switch:ADDRESS, tap:NAME or none")
 	}
 	if err := cmp.Or(CheckEngine(s), CheckHardware(s)); err != nil {
 		return err

@@ -162,7 +162,7 @@ var Settings = []Setting{
 	{Flag: "network", JSON: "network", More: "more_networks", In: anyVM | Set, Topic: Hardware, Reach: Harmless, Default: "user", ClusterDefault: "none", Recorded: true,
 		OnlyOff: true, Check: checkNetwork, NamesValue: true,
 		Help:        "network connection: user, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none" + cardsHelp,
-		ClusterHelp: "network connection: route:ADDRESS[,ADDRESS][,mtu=BYTES][,dns=ADDRESS], switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none" + cardsHelp},
+		ClusterHelp: "network connection: route:ADDRESS[,ADDRESS][,mtu=BYTES][,dns=ADDRESS], route:private, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none" + cardsHelp},
 	{Flag: "guest-agent", JSON: "guest_agent", In: anyVM | Set, Topic: Hardware, Reach: Harmless, Default: "true", OnlyOff: true,
 		Help: "give QEMU's guest agent its port, and use it to freeze file systems for snapshots, to shut down, to set the clock and for tandem info"},
 	{Flag: "guest-freeze", JSON: "guest_freeze", In: anyVM | Set, Topic: Hardware, Reach: Harmless, Default: "true", OnlyOff: true,

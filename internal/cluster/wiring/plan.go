@@ -18,6 +18,7 @@ import (
 type plan struct {
 	network route.Network
 	door    route.Device
+	self    netip.Addr // from which this server talks to private guests
 	guests  []guest
 	refused map[netip.Addr]error // addresses that this server needs itself
 	uplinks []route.Device
@@ -35,6 +36,9 @@ type guest struct {
 
 func newGuest(network route.Network, c Card, ip netip.Addr) guest {
 	g := guest{Card: c, ip: ip, tap: network.Named(c.Device())}
+	if c.Private {
+		return g
+	}
 	g.lan, g.onLink = network.Uplink(ip)
 	exits := network.Exits(ip)
 	if at := slices.IndexFunc(exits, func(r rtnl.Route) bool { return r.To.Bits() == 0 }); at >= 0 && exits[at].Table != unix.RT_TABLE_MAIN {
@@ -46,7 +50,7 @@ func newGuest(network route.Network, c Card, ip netip.Addr) guest {
 }
 
 func newPlan(network route.Network, cards []Card, cluster Cluster) plan {
-	p := plan{network: network, door: network.Named(doorName), refused: map[netip.Addr]error{}}
+	p := plan{network: network, door: network.Named(doorName), self: cluster.Self.Address(), refused: map[netip.Addr]error{}}
 	for _, c := range cards {
 		for _, ip := range c.Addresses {
 			if err := CheckAddress(network, ip); err != nil {
@@ -206,7 +210,10 @@ func (p plan) exitOf(r rtnl.Route) exit {
 // routes lets the server itself reach the guests that run on it, and tells a routing daemon what to announce.
 func (p plan) routes() (list []entry) {
 	for _, g := range p.guests {
-		if g.lan.Index == 0 { // the server may lack that IP version
+		if g.Private {
+			list = append(list, p.privateRoutes(g)...)
+		}
+		if g.lan.Index == 0 { // the card is private, or the server may lack that IP version
 			continue
 		}
 		if g.tap.Up {
@@ -229,13 +236,14 @@ func (p plan) states(common error, devices map[int]error, routes map[netip.Addr]
 		all[ip] = State{Trouble: err}
 	}
 	for _, g := range p.guests {
-		all[g.ip] = State{Uplink: g.lan.Name, OnLink: g.onLink, Primary: g.tap.Carrier, Trouble: cmp.Or(common, g.trouble(), devices[g.lan.Index], devices[g.tap.Index], devices[p.door.Index], routes[g.ip])}
+		all[g.ip] = State{Uplink: g.lan.Name, OnLink: g.onLink, Primary: g.tap.Carrier, Private: g.Private, Trouble: cmp.Or(common, g.trouble(), devices[g.lan.Index], devices[g.tap.Index], devices[p.door.Index], routes[g.ip])}
 	}
 	return all
 }
 
 func (g guest) trouble() error {
 	switch {
+	case g.Private:
 	case g.lan.Index == 0:
 		return fmt.Errorf("no Ethernet device has a subnet with %v, or a route to a router of that IP version: check this server's addresses and routes", g.ip)
 	case g.tunnel != "":

@@ -67,6 +67,11 @@ func (p plan) guestsOf(f family) []guest {
 	return slices.DeleteFunc(slices.Clone(p.guests), func(g guest) bool { return g.ip.Is4() != f.is4 })
 }
 
+// publicOf lists the guests that have an uplink's traffic.
+func (p plan) publicOf(f family) []guest {
+	return slices.DeleteFunc(p.guestsOf(f), func(g guest) bool { return g.Private })
+}
+
 func only(ip netip.Addr) netip.Prefix { return netip.PrefixFrom(ip, ip.BitLen()) }
 
 // fromUplink takes the guests' packets out of what arrives from the network. The primary gets them if it is here, and the daemon
@@ -76,7 +81,8 @@ func (p plan) fromUplink(d route.Device) asm.Instructions {
 	b.unlessForeign(func() {
 		for _, f := range []family{ipv4, ipv6, arp} {
 			b.ifFamily(f, func() {
-				for _, g := range p.guestsOf(f) {
+				p.dropPrivate(b, f)
+				for _, g := range p.publicOf(f) {
 					if f != arp {
 						b.ifIn(destination, only(g.ip), func() {
 							b.untag()
@@ -111,6 +117,9 @@ func (p plan) fromTap(tap route.Device) asm.Instructions {
 			continue
 		}
 		g := guests[at]
+		if g.Private {
+			return p.fromPrivateTap(g)
+		}
 		b.ifFamily(f, func() {
 			b.ifIn(source, only(g.ip), func() {
 				if f != ipv4 { // the gateway speaks to the LAN for the guest
@@ -119,6 +128,8 @@ func (p plan) fromTap(tap route.Device) asm.Instructions {
 				if f != arp {
 					p.stay(b, f, false)
 					p.cross(b, f, g)
+					b.ifWay(route.Through, func() { b.tryDevice(p.door) })
+					b.ifWay(route.Everywhere, func() { b.copyTo(p.door) })
 					b.leave(p.exits(g.ip))
 				}
 			})
@@ -142,6 +153,7 @@ func (p plan) fromDoor() asm.Instructions {
 					b.finish(actionDrop)
 				})
 			}
+			p.acceptPrivate(b, f)
 			p.stay(b, f, true)
 			p.leaveBySource(b, f)
 		})
@@ -163,7 +175,7 @@ func (p plan) deliver(b *builder, f family) {
 func (p plan) stay(b *builder, f family, fromDoor bool) {
 	for _, ip := range p.own(p.public(f.is4), f.is4) {
 		b.ifIn(destination, only(ip), func() {
-			if guests := p.guestsOf(f); fromDoor && len(guests) > 0 { // the reverse path filter expects the guest on an uplink
+			if guests := p.publicOf(f); fromDoor && len(guests) > 0 { // the reverse path filter expects the guest on an uplink
 				b.receiveOn(guests[0].lan)
 			}
 			b.finish(actionAccept)
@@ -175,23 +187,21 @@ func (p plan) stay(b *builder, f family, fromDoor bool) {
 	p.deliver(b, f)
 }
 
-// cross passes a guest's packet to the daemon, if it has to go through another server. While there is no daemon, a packet for another
-// guest is dropped: by an uplink it would leave unencrypted, and a router might answer it with an error.
+// cross passes a guest's packet to the daemon, if it is for a guest on another server. While there is no daemon, it
+// is dropped: by an uplink it would leave unencrypted, and a router might answer it with an error.
 func (p plan) cross(b *builder, f family, from guest) {
 	for _, g := range p.guestsOf(f) {
 		if !from.sharesLAN(g) {
 			b.ifIn(destination, only(g.ip), func() { b.redirect(p.door) })
 		}
 	}
-	b.ifWay(route.Through, func() { b.tryDevice(p.door) })
-	b.ifWay(route.Everywhere, func() { b.copyTo(p.door) })
 }
 
 // leaveBySource sends the packet of any guest by that guest's routes. Guests with the same routes share their code.
 func (p plan) leaveBySource(b *builder, f family) {
 	var routes [][]exit
 	sources := map[int][]netip.Addr{}
-	for _, g := range p.guestsOf(f) {
+	for _, g := range p.publicOf(f) {
 		exits := p.exits(g.ip)
 		at := slices.IndexFunc(routes, func(other []exit) bool { return slices.Equal(other, exits) })
 		if at < 0 {

@@ -32,6 +32,9 @@ func Vet(c route.Config, machines []netip.Addr) (o Opinion) {
 	if err != nil {
 		return o // the wiring reports that
 	}
+	if c.Private {
+		return vetPrivate(network, c)
+	}
 	for _, ip := range c.Addresses {
 		g := newGuest(network, Card{Config: c}, ip)
 		switch refusal, trouble := CheckAddress(network, ip), g.trouble(); {

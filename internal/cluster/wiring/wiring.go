@@ -42,6 +42,7 @@ type Card struct {
 
 // Cluster is what the wiring needs to know of the servers.
 type Cluster struct {
+	Self   route.ServerID
 	Others [][]netip.Addr // the known addresses of each other server
 }
 
@@ -50,6 +51,7 @@ type State struct {
 	Uplink  string // empty if there is none
 	OnLink  bool   // the address is in a subnet of that uplink
 	Primary bool   // the card's tap is here, and has a carrier
+	Private bool   // the card needs no uplink
 	Trouble error  // why the address would not work here
 }
 
@@ -299,6 +301,9 @@ func keepRoutes(p plan) map[netip.Addr]error {
 		}
 		if e.to.Is6() { // the server may have IPv6 turned off for new devices; adding the route reports an error
 			_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+p.network.Device(e.device).Name+"/disable_ipv6", []byte("0"), 0)
+		}
+		if route.Servers.Contains(e.source) { // adding the route reports an error
+			_ = netlink.AddrReplace(linkAt(e.device), &netlink.Addr{IPNet: rtnl.Host(e.source), Scope: unix.RT_SCOPE_LINK})
 		}
 		if err := netlink.RouteReplace(e.route()); err != nil && !errors.Is(err, unix.ENODEV) {
 			errs[e.to] = fmt.Errorf("add a route for %v: %w: check that no other program manages the devices tandem-*", e.to, err)

@@ -5,6 +5,7 @@ package nic
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"strconv"
 	"strings"
 
@@ -72,10 +73,11 @@ func ParseCard(text string) (c Card, err error) {
 		}
 	}
 	var badNetwork error
-	switch c.network, badNetwork = ParseNetwork(network); {
+	c.network, badNetwork = ParseNetwork(network)
+	switch _, routed := c.Route(); {
 	case err != nil:
 		return c, err
-	case c.Kind() == KindRouted && c.VLAN != 0:
+	case routed && c.VLAN != 0:
 		return c, errors.New("a routed card has no VLAN: leave out vlan=, and give the servers an address in that VLAN, or use a bridge")
 	case c.Kind() == KindUser && c.VLAN != 0:
 		return c, errors.New("the user network has no VLANs: leave out vlan=, or use a switch or a tap")
@@ -102,8 +104,10 @@ func parseVLAN(text string) (uint16, error) {
 func (c Card) conflict(other Card) error {
 	a, isTap := c.Tap()
 	b, _ := other.Tap()
+	_, routed := c.Route()
+	_, alsoRouted := other.Route()
 	switch {
-	case c.Kind() == KindRouted && other.Kind() == KindRouted:
+	case routed && alsoRouted:
 		return errors.New("only one card can be routed, because it has the guest's default route: connect the others to a bridge, or give one card both addresses")
 	case c.MAC != vswitch.MAC{} && c.MAC == other.MAC:
 		return fmt.Errorf("two cards have the MAC address %v: give each card its own", c.MAC)
@@ -163,6 +167,14 @@ func (c Card) Tap() (cfg tap.Config, ok bool) {
 func (c Card) Route() (cfg route.Config, ok bool) {
 	r, ok := c.network.(Routed)
 	return r.Config, ok
+}
+
+// WithPrivateAddress returns a private card with another address, or with none if ip is zero. It leaves other cards as they are.
+func (c Card) WithPrivateAddress(ip netip.Addr) Card {
+	if r, _ := c.network.(Routed); r.Config.Private {
+		return c.On(r.At(ip))
+	}
+	return c
 }
 
 // Switch returns the address of the card's switch, if it has one.

@@ -135,13 +135,38 @@ type Routed struct {
 func (r Routed) String() string { return route.Prefix + r.text }
 
 // Kind implements Network.
-func (Routed) Kind() Kind { return KindRouted }
+func (r Routed) Kind() Kind {
+	if r.Config.Private {
+		return KindPrivate
+	}
+	return KindRouted
+}
+
+// At returns a private card's network with another address and the same options. A zero address is left for the cluster to choose.
+func (r Routed) At(ip netip.Addr) Routed {
+	parts := []string{route.Private}
+	if r.Config.Addresses = nil; ip.IsValid() {
+		parts, r.Config.Addresses = append(parts, ip.String()), []netip.Addr{ip}
+	}
+	for part := range strings.SplitSeq(r.text, ",") {
+		if strings.Contains(part, "=") {
+			parts = append(parts, part)
+		}
+	}
+	r.text = strings.Join(parts, ",")
+	return r
+}
 
 // Addresses implements Network.
 func (r Routed) Addresses() []netip.Addr { return r.Config.Addresses }
 
 // Announces implements Network.
-func (Routed) Announces() Announcement { return OwnAddresses }
+func (r Routed) Announces() Announcement {
+	if r.Config.Private {
+		return Nothing
+	}
+	return OwnAddresses
+}
 
 // Paths implements Network.
 func (r Routed) Paths() (list []Path) {
@@ -151,7 +176,8 @@ func (r Routed) Paths() (list []Path) {
 	return list
 }
 
-// SignOfLife implements Network. The servers may share no LAN, so test frames would not do.
+// SignOfLife implements Network. The servers may share no LAN, so test frames would not do. A private guest serves
+// the clients through other guests, so its servers need that sign too.
 func (r Routed) SignOfLife() (s SignOfLife) {
 	for _, ip := range r.Addresses() {
 		s.PulsesToward = append(s.PulsesToward, ip.String())

@@ -36,23 +36,24 @@ type Kind string
 
 // The kinds.
 const (
-	KindNone   Kind = "none"
-	KindUser   Kind = "user"
-	KindSwitch Kind = "switch"
-	KindTap    Kind = "tap"    // a tap that the operator connects
-	KindBridge Kind = "bridge" // a tap that tandem adds to a bridge
-	KindRouted Kind = "routed"
+	KindNone    Kind = "none"
+	KindUser    Kind = "user"
+	KindSwitch  Kind = "switch"
+	KindTap     Kind = "tap"    // a tap that the operator connects
+	KindBridge  Kind = "bridge" // a tap that tandem adds to a bridge
+	KindRouted  Kind = "routed"
+	KindPrivate Kind = "private" // a routed card that only the cluster reaches
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{KindNone, KindUser, KindSwitch, KindTap, KindBridge, KindRouted}
+var Kinds = []Kind{KindNone, KindUser, KindSwitch, KindTap, KindBridge, KindRouted, KindPrivate}
 
 // Announcement is what a new primary tells the network. No other VM on that network may announce the same.
 type Announcement uint8
 
 // The announcements.
 const (
-	Nothing      Announcement = iota // no other machine can find the guest
+	Nothing      Announcement = iota // the network does not learn of the guest
 	OwnMAC                           // the card's MAC address, which other machines see
 	OwnAddresses                     // the card's IP addresses
 )
@@ -119,5 +120,5 @@ func ParseNetwork(text string) (Network, error) {
 		cfg, err := route.Parse(rest)
 		return Routed{Config: cfg, text: rest}, err
 	}
-	return None{unread: text}, fmt.Errorf("%s: choose user, route:ADDRESS, switch:ADDRESS, tap:NAME or none", text)
+	return None{unread: text}, fmt.Errorf("%s: choose user, route:ADDRESS, route:private, switch:ADDRESS, tap:NAME or none", text)
 }

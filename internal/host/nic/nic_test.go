@@ -4,6 +4,7 @@ package nic
 
 import (
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -41,15 +42,25 @@ func TestRepeatedBridge(t *testing.T) {
 // Each kind prints as it was given. Wherever clients can find the guest, the servers can also hear each other.
 func TestKinds(t *testing.T) {
 	examples := map[Kind]string{KindNone: "none", KindUser: "user", KindSwitch: "switch:192.0.2.9:7077", KindTap: "tap:t0,mtu=9000",
-		KindBridge: "tap:t0,bridge=br0", KindRouted: "route:2001:db8::50,192.0.2.50"}
+		KindBridge: "tap:t0,bridge=br0", KindRouted: "route:2001:db8::50,192.0.2.50", KindPrivate: "route:private,10.237.0.2"}
 	for _, kind := range Kinds {
 		n, err := ParseNetwork(examples[kind])
 		if err != nil || n.Kind() != kind || n.String() != examples[kind] {
 			t.Fatalf("the example of %s is read as %v, of the kind %s: %v", kind, n, n.Kind(), err)
 		}
 		sign := n.SignOfLife()
-		if hasClients, isHeard := n.Announces() != Nothing, sign.TestFrames || len(sign.PulsesToward) > 0; hasClients != isHeard {
+		if hasClients, isHeard := n.Announces() != Nothing || kind == KindPrivate, sign.TestFrames || len(sign.PulsesToward) > 0; hasClients != isHeard {
 			t.Errorf("%s announces %d, and has the sign of life %+v", kind, n.Announces(), sign)
+		}
+	}
+}
+
+// A private card takes only one private IPv4 address, and counts as the VM's routed card.
+func TestPrivateRefusals(t *testing.T) {
+	for cards, want := range map[string]string{"route:private,203.0.113.7": "one IPv4 address in", "route:private,fd00::2": "one IPv4 address in",
+		"route:private,vlan=3": "no VLAN", "route:private route:10.0.0.50": "only one card can be routed"} {
+		if _, err := ParseCards(strings.Fields(cards)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", cards, err)
 		}
 	}
 }

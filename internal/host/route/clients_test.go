@@ -75,7 +75,7 @@ func TestRealClients(t *testing.T) {
 					return
 				}
 				own4, own6 := ip(fmt.Sprint("192.0.2.", last)), ip(fmt.Sprintf("2001:db8::1:%x", last))
-				sent := serveCard(t, Config{[]netip.Addr{own4, own6}, 1400, []netip.Addr{client4, client6}})
+				sent := serveCard(t, Config{Addresses: []netip.Addr{own4, own6}, MTU: 1400, DNS: []netip.Addr{client4, client6}})
 				script := strings.NewReplacer("$4", own4.String(), "$6", own6.String(), "$ROUTER", gateway4(own4).String()).Replace(script)
 				output := startClient(t, packages, script)
 				for _, to := range []netip.Addr{ip("198.51.100.7"), ip("2001:db8:7::7")} {

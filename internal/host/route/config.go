@@ -15,6 +15,9 @@ import (
 // Prefix begins the --network value of a routed card.
 const Prefix = "route:"
 
+// Private is the word that makes a routed card private.
+const Private = "private"
+
 // Limits of a card's settings. IPv6 needs an MTU of 1280 (RFC 8200 §5).
 const (
 	minMTU     = 1280
@@ -27,13 +30,16 @@ type Config struct {
 	Addresses []netip.Addr // of the guest: one of IPv4, one of IPv6, or both in that order
 	MTU       int          // in bytes; 0 means the MTU of the server's network
 	DNS       []netip.Addr // the DNS servers that DHCP hands out; none means the gateway's own
+	Private   bool         // only the cluster reaches it (private.go); it has one IPv4 address, or none until the cluster has chosen it
 }
 
-// Parse reads ADDRESS[,ADDRESS][,mtu=BYTES][,dns=ADDRESS]…
+// Parse reads ADDRESS[,ADDRESS] or private[,ADDRESS], and then [,mtu=BYTES][,dns=ADDRESS]…
 func Parse(text string) (c Config, err error) {
 	for part := range strings.SplitSeq(text, ",") {
 		key, value, isOption := strings.Cut(part, "=")
 		switch {
+		case part == Private:
+			c.Private = true
 		case !isOption:
 			err = c.addAddress(part)
 		case key == "dns":
@@ -43,14 +49,17 @@ func Parse(text string) (c Config, err error) {
 				err = fmt.Errorf("%.40q is not an MTU: give %d to %d bytes", value, minMTU, maxMTU)
 			}
 		default:
-			err = fmt.Errorf("%.40q is unknown: use route:ADDRESS[,ADDRESS][,mtu=BYTES][,dns=ADDRESS]", part)
+			err = fmt.Errorf("%.40q is unknown: use route:ADDRESS[,ADDRESS] or route:private, and then [,mtu=BYTES][,dns=ADDRESS]", part)
 		}
 		if err != nil {
 			return c, err
 		}
 	}
-	if len(c.Addresses) == 0 {
-		return c, errors.New("the guest's address is missing: give it as in route:10.0.0.50")
+	switch {
+	case c.Private && slices.ContainsFunc(c.Addresses, func(ip netip.Addr) bool { return !ip.Is4() || !ip.IsPrivate() }):
+		return c, errors.New("a private card has one IPv4 address in 10.0.0.0/8, 172.16.0.0/12 or 192.168.0.0/16: give route:private alone, and the cluster chooses it")
+	case !c.Private && len(c.Addresses) == 0:
+		return c, errors.New("the guest's address is missing: give it as in route:10.0.0.50, or give route:private")
 	}
 	return c, nil
 }
@@ -99,6 +108,14 @@ func isRoutable(ip netip.Addr) bool {
 
 // Has reports whether an address is the guest's.
 func (c Config) Has(ip netip.Addr) bool { return slices.Contains(c.Addresses, ip) }
+
+// Public returns the addresses that the network has to deliver to the guest.
+func (c Config) Public() []netip.Addr {
+	if c.Private {
+		return nil
+	}
+	return c.Addresses
+}
 
 // Device returns the name of the card's tap, which is the same on every server.
 func (c Config) Device() string {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
+	"golang.org/x/sys/unix"
 
 	"tandem/internal/machine/event"
 )
@@ -105,6 +106,33 @@ func TestResolverOnLoopback(t *testing.T) {
 		}
 		if got := datagramIn(f.Data); !bytes.Equal(got.data, answer) || got.to.Addr() != guest || !bytes.HasPrefix(f.Data, guestMAC[:]) {
 			t.Errorf("%v gets %+v", guest, got)
+		}
+	}
+}
+
+// The resolver accepts TCP connections in both IP versions. Its neighbours among the link-local addresses refuse them.
+func TestOutletOverTCP(t *testing.T) {
+	b, woken := newBench(), make(chan struct{}, 16)
+	p := &Port{gateway: b.gateway, wake: func() { woken <- struct{}{} }}
+	p.SetMTU(b.MTU)
+	defer p.closeOutlet()
+	const syn, reset, ack, flagsAt = 0x02, 0x04, 0x10, 13
+	for _, c := range []struct {
+		from, to netip.Addr
+		want     byte
+	}{{guest4, ownResolvers[0], syn | ack}, {guest6, ownResolvers[1], syn | ack}, {guest4, ownResolvers[0].Next(), reset | ack}} {
+		segment := []byte{0x10, 0, 0, dnsPort, 12: 5 << 4, syn, 0xff, 19: 0}
+		p.toOutlet(event.Frame{Data: Packet{c.from, c.to, unix.IPPROTO_TCP, segment}.frame(GatewayMAC, guestMAC)})
+		var answer Packet
+		for answer.From != c.to {
+			if f, ok := p.fromOutlet(); ok {
+				answer, _ = ParsePacket(f.Data)
+			} else {
+				<-woken
+			}
+		}
+		if got := answer.payload[flagsAt]; got != c.want {
+			t.Errorf("%v answers with the flags %#x", c.to, got)
 		}
 	}
 }

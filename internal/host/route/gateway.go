@@ -117,6 +117,7 @@ func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
 	}
 	a := g.address(p.To)
 	if a == nil {
+		g.translate(p, f)
 		return f, false
 	}
 	a.arrive(vswitch.MAC(f.Data[6:]))
@@ -181,7 +182,7 @@ func (g *gateway) handlePacket(f event.Frame) {
 	case a == nil:
 	case slices.Contains(ownResolvers, p.To):
 		g.outlet(f)
-	case p.To.IsGlobalUnicast() && !isForMetadata(p):
+	case g.mayReach(p.To) && !isForMetadata(p):
 		g.forward(a, f)
 	}
 }

@@ -36,7 +36,7 @@ type bench struct {
 
 func newBench() *bench {
 	b := &bench{}
-	b.gateway = newGateway(Config{[]netip.Addr{guest4, guest6}, 1400, []netip.Addr{ip("192.0.2.53"), ip("2001:db8::53")}}, guestMAC,
+	b.gateway = newGateway(Config{Addresses: []netip.Addr{guest4, guest6}, MTU: 1400, DNS: []netip.Addr{ip("192.0.2.53"), ip("2001:db8::53")}}, guestMAC,
 		func(f event.Frame) { b.sent = append(b.sent, f.Data) })
 	for _, a := range b.addresses {
 		a.uplink.Store(&serverMAC)

@@ -7,13 +7,16 @@ import (
 	"tandem/internal/services/netswitch"
 )
 
-// The outlet is the TCP/IP stack behind the gateway's resolver. It starts with its first packet, so a backup has none.
+// The outlet is the TCP/IP stack behind the gateway's resolver, and behind the NAT of a private card. It starts with its first packet, so a backup has none.
 
 // toOutlet hands a packet of the guest to the outlet.
 func (p *Port) toOutlet(f event.Frame) {
 	if p.outlet == nil && p.wake != nil && !p.isClosed() {
 		g := p.gateway
 		cfg := netswitch.Outlet{NameServers: ownResolvers, MTU: p.MTU(), Directory: func() netswitch.Directory { return g.directory.Load().Directory }}
+		if g.Private {
+			cfg.Allows = leavesByEthernet
+		}
 		p.outlet, _ = cfg.Open(p.wake) // after an error the packet is lost, and the next one tries again
 	}
 	if p.outlet != nil {

@@ -3,6 +3,7 @@
 package route
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
 	"sync"
@@ -38,6 +39,9 @@ type Port struct {
 
 // Open makes the card's tap. It stays without a carrier until Start. names is where the daemon stores the Directory.
 func Open(cfg Config, guest vswitch.MAC, names string) (*Port, error) {
+	if len(cfg.Addresses) == 0 {
+		return nil, errors.New("route:private gets its address from a cluster: create the VM with tandem create")
+	}
 	network, err := Survey()
 	if err != nil {
 		return nil, err
@@ -95,6 +99,9 @@ func (p *Port) awaitTurn() bool {
 }
 
 func (p *Port) note(network Network, group *membership) {
+	if p.gateway.Private { // without an uplink, the gateway announces nothing
+		return
+	}
 	for _, a := range p.gateway.addresses {
 		if d, _ := network.Uplink(a.ip); d.Index != 0 {
 			a.uplink.Store(&d.MAC)
@@ -157,7 +164,7 @@ func (p *Port) repeat() {
 		}
 		isUnheard := func(a *address) bool { return a.routers.silent(now).IsValid() }
 		calm := now.Sub(began) > eagerTime && !slices.ContainsFunc(g.addresses, isUnheard)
-		if network, err := Survey(); err == nil && network.hasTurn(p.device, now, calm) {
+		if network, err := Survey(); err == nil && !g.Private && network.hasTurn(p.device, now, calm) {
 			for _, a := range g.addresses {
 				a.routers.survey(network, a.ip)
 			}

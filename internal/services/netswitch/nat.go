@@ -30,7 +30,7 @@ const (
 func (g *gateway) outward(id stack.TransportEndpointID) (to netip.AddrPort, ok bool) {
 	a := id.Local.Addr()
 	switch {
-	case g.outlet != nil:
+	case g.outlet != nil && (g.outlet.Allows == nil || !a.Is4() || !g.outlet.Allows(a)):
 		return to, false
 	case a == g.cfg.HostAlias:
 		a = netip.AddrFrom4([4]byte{127, 0, 0, 1})

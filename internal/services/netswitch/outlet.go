@@ -22,11 +22,12 @@ const (
 	outletBuffer = receiveBuffer / 4
 )
 
-// Outlet describes the gateway's name server without its subnet, for a guest that gets ARP and DHCP from somebody else (package route).
+// Outlet describes the gateway's name server and NAT without its subnet, for a guest that gets ARP and DHCP from somebody else (package route).
 type Outlet struct {
-	NameServers []netip.Addr     // the addresses at which it answers DNS queries
-	MTU         int              // of the guest, in bytes
-	Directory   func() Directory // is called for each query, on any goroutine
+	NameServers []netip.Addr          // the addresses at which it answers DNS queries
+	MTU         int                   // of the guest, in bytes
+	Directory   func() Directory      // is called for each query, on any goroutine
+	Allows      func(netip.Addr) bool // says where the NAT may connect, on any goroutine; nil means nowhere
 }
 
 // Open starts the outlet. Its frames have offloads, and the caller fills in their MAC addresses. wake is as for NewUser.

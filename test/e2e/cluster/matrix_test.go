@@ -28,6 +28,7 @@ const (
 var realPlan = matrix.Plan{Mishaps: []string{powerLoss, outlived}, Gaps: []matrix.Gap{
 	matrix.NoDevices,
 	{Cards: []nic.Kind{nic.KindNone}, Why: "no client could check its writes"},
+	{Cards: []nic.Kind{nic.KindPrivate}, Why: "its clients are other guests, and TestPrivateCard in test/e2e/routed has one"},
 	{Mishaps: []string{outlived}, Backups: []int{0}, Why: "it has no backup"},
 	{Mishaps: []string{outlived}, Disks: []volume.Kind{volume.KindReplicated}, Shapes: []registry.Shape{registry.Witnessed, registry.Several},
 		Why: "a backup that is cut off from a majority can't know whether its primary has continued, so the operator accepts that loss"},

@@ -5,12 +5,16 @@
 package routed
 
 import (
+	"net"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"tandem/client"
 	"tandem/internal/base/tier"
+	"tandem/internal/cluster/condition"
 	"tandem/test/lab"
 )
 
@@ -65,5 +69,75 @@ func TestGuestsBehindRouter(t *testing.T) {
 		f.follows("after the restart of " + server)
 	}
 	f.connectedOnce()
+	sawNothing()
+}
+
+// denyNames runs a DNS server in the world that knows no name.
+func denyNames(l *lab.Lab) {
+	var server net.PacketConn
+	l.Must(l.Inside(lab.World, func() (err error) { server, err = net.ListenPacket("udp", lab.WorldAddress+":53"); return err }))
+	var serving sync.WaitGroup
+	l.T.Cleanup(func() { server.Close(); serving.Wait() })
+	serving.Go(func() {
+		for message := make([]byte, 512); ; {
+			n, from, err := server.ReadFrom(message)
+			if err != nil {
+				return
+			}
+			message[2], message[3] = 0x81, 0x83      // a response with the code NXDOMAIN
+			_, _ = server.WriteTo(message[:n], from) // the guest asks again
+		}
+	})
+}
+
+// A public guest keeps its connection to a private one through a daemon's restart and a power cut of either server, and the router sees
+// no private address. The private guest resolves names and reaches the outside through NAT, and the status rests on the other server.
+func TestPrivateCard(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	l := lab.NewSubnets(t)
+	l.Batch(lab.World, "route add 10.98.0.60 via "+l.SubnetAddress("b"))
+	sawNothing := watchRouter(l, "ip saddr . ip daddr { 10.237.0.0/16 . 0.0.0.0/0, 10.98.0.0/16 . 10.237.0.0/16 }")
+	l.CreateRouted("db", "private", "--host", "a", "--service-port", "6379")
+	l.CreateRouted("web", "10.98.0.60", "--host", "b")
+	proven := func(primary string) {
+		l.Until("the other server reaches db on "+primary, 3*time.Minute, func() bool {
+			v := l.VM(lab.Witness, "db")
+			return v.Protected && v.Primary.Node == primary && v.GuestAnswers.Verdict == client.Yes && v.FailoverWorks.Verdict == client.Yes &&
+				strings.HasPrefix(v.GuestAnswers.Detail, "it answers host ") && len(v.Conditions) == 0
+		})
+	}
+	proven("a")
+	address := l.VM("a", "db").Address + ":6379"
+	f := follower{l, lab.Greet(l.DialFrom("b", address)), l.DatabaseAt("10.98.0.60:6379")}
+	lab.Must(f.copy.Ask("REPLICAOF db.internal 6379"))
+	f.follows("at first")
+	guest := l.Console("a", "db")
+	guest.Succeeds("ping -c 1 -s 1472 web.internal")
+	outward := l.Converse(guest, lab.WorldAddress)
+	outward.GoesOn("through NAT")
+	denyNames(l)
+	guest.Succeeds("nslookup -type=a example.com " + lab.WorldAddress + " 2>&1 | grep -q NXDOMAIN")
+
+	l.Firewall("b", `table ip deaf { chain in { type filter hook input priority 0; iifname "tandem-door" drop; }; }`)
+	l.Until("the status doubts that b reaches db", 3*time.Minute, func() bool { return l.VM(lab.Witness, "db").Conditions.Has(condition.PathUnproven) })
+	l.Firewall("b", "delete table ip deaf")
+
+	l.Must(syscall.Kill(l.Daemon("a"), syscall.SIGKILL))
+	outward.GoesOn("without the daemon")
+	l.StartDaemon("a")
+	f.follows("after the restart of a daemon")
+
+	l.PowerOff("a")
+	f.follows("after the power cut of a")
+	l.PowerOn("a")
+	proven("b")
+	l.Protected("web")
+	l.PowerOff("b")
+	l.Batch(lab.World, "route replace 10.98.0.60 via "+l.SubnetAddress("a"))
+	l.Until("a reaches db", time.Minute, func() bool { f.leader = lab.Greet(l.DialFrom("a", address)); return f.leader != nil })
+	f.follows("after the power cut of b")
+	f.connectedOnce()
+	l.Converse(l.Console("a", "db"), lab.WorldAddress).GoesOn("through the NAT of the new primary")
 	sawNothing()
 }

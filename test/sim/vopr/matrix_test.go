@@ -23,7 +23,7 @@ const fencing = "fencing"
 var plan = matrix.Plan{Mishaps: append(vopr.Faults(), fencing), Gaps: []matrix.Gap{
 	{Backups: []int{0}, Why: "this simulator tests the protocol between copies"},
 	{Disks: []volume.Kind{volume.KindDevice}, Why: "a replica can't tell it from a store"},
-	{Cards: []nic.Kind{nic.KindNone, nic.KindRouted, nic.KindTap}, Mishaps: vopr.Faults(), Why: "to the protocol, they are a switch without a client, or a bridge"},
+	{Cards: []nic.Kind{nic.KindNone, nic.KindRouted, nic.KindPrivate, nic.KindTap}, Mishaps: vopr.Faults(), Why: "to the protocol, they are a switch without a client, or a bridge"},
 	{Shapes: []registry.Shape{registry.FencedPair}, Mishaps: vopr.Faults(), Why: "its rounds have their own faults"},
 	{Shapes: []registry.Shape{registry.Pair, registry.Witnessed, registry.Several}, Mishaps: []string{fencing}, Why: "they have no fence devices"},
 }}
@@ -37,7 +37,7 @@ func TestMatrix(t *testing.T) {
 		o := vopr.Options{Guest: busy, Setup: s, Several: c.Backups > 1, Ties: c.Shape == registry.Pair, Fencing: c.Shape == registry.FencedPair}
 		switch c.Card {
 		case nic.KindNone:
-		case nic.KindSwitch, nic.KindRouted:
+		case nic.KindSwitch, nic.KindRouted, nic.KindPrivate:
 			s.SignEvery = sim.Second / 2
 		case nic.KindTap, nic.KindBridge:
 			s.SignEvery, o.Bridged, o.Guest = 2*sim.Second, true, onBridges

@@ -186,6 +186,8 @@ func (t tenant) checkNetwork(network string) error {
 	switch {
 	case card.Network().Announces() == nic.OwnAddresses: // it could be the address of any machine that the servers reach
 		return t.Refuse("choose a routed address: %s", askAdmin)
+	case card.Kind() == nic.KindPrivate: // it reaches all routed guests, and the outside from the server's address
+		return t.Refuse("give a VM a private card: %s", askAdmin)
 	case isTap && t.otherVM(func(s client.Spec) bool { return slices.ContainsFunc(vmspec.Cards(s), sameTap) }):
 		return t.Refuse("use the tap device %.80q, which is taken: choose another name", cfg.Name)
 	case card.Kind() == nic.KindNone, card.Kind() == nic.KindBridge, !isTap && slices.ContainsFunc(t.cluster.VMs, inUse):

@@ -43,7 +43,7 @@ func (as *Agents) List(ctx context.Context) ([]client.AddressInfo, error) {
 	list := []client.AddressInfo{}
 	for _, v := range s.VMs {
 		card, _ := vmspec.Route(v.Spec)
-		for _, address := range card.Addresses {
+		for _, address := range card.Public() {
 			list = append(list, describe(s, v, address))
 		}
 		for _, a := range s.AgentsOf(v) {
@@ -97,6 +97,9 @@ func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (no
 	card, routed := vmspec.Route(v.Spec)
 	if !routed {
 		return none, api.Refuse("%s has no routed card: give it one with tandem set %[1]s --network route:ADDRESS", vm)
+	}
+	if card.Private {
+		return none, api.Refuse("%s has a private card, whose address needs no agent: give the agent to a VM with route:ADDRESS", vm)
 	}
 	if a.Address, err = choose(vm, card.Addresses, a.Address); err != nil {
 		return none, err

@@ -93,7 +93,7 @@ func (ac *Controller) Keep(ctx context.Context) (changed bool, _ error) {
 			continue
 		}
 		seen := ac.poller.look(ac.local, p, &ac.Due)
-		for _, address := range card.Addresses {
+		for _, address := range card.Public() {
 			wanted[address] = true
 			agent := s.AgentOf(v, address)
 			ac.follow(ctx, now, client.RoutedAddress{VM: v.Name, Address: address}, agent, seen.sight(s.Claims[v.Name], address, agent.ID))

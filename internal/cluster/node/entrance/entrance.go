@@ -30,6 +30,7 @@ import (
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/cluster/wiring"
 	"tandem/internal/core/ft"
+	"tandem/internal/host/route"
 )
 
 // beaconEvery is how soon an idle primary learns that the network has begun to deliver its packets to another server.
@@ -153,6 +154,7 @@ func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, guests map
 
 // cluster describes the servers. The addresses at which they get pulses are those on the guests' networks.
 func (e *Entrance) cluster(s *registry.Snapshot) (c wiring.Cluster) {
+	c.Self = route.IDOf(e.records.Self())
 	for _, h := range e.records.SnapshotPeers(s) {
 		address, _ := netip.ParseAddr(h.Address) // a name is in no subnet
 		c.Others = append(c.Others, append([]netip.Addr{address.Unmap()}, h.PulseAddresses...))

@@ -68,6 +68,9 @@ func (e *Entrance) dispatch(frame []byte, p route.Packet) {
 	case forGuest:
 		setMark(frame, route.Mark{Way: route.Passed})
 		e.links.send(frame, hasCopy) // or it is lost, because it must not leave unencrypted
+	case guests[p.From].Private:
+		setMark(frame, route.Mark{})
+		e.links.send(frame, func(server string) bool { return route.IDOf(server).Address() == p.To })
 	case mark.Way == route.Everywhere && guests[p.From].filtered:
 		setMark(frame, route.Mark{})
 		e.links.send(frame, func(string) bool { return true })

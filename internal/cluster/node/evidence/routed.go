@@ -48,7 +48,7 @@ func (l routedWay) ask(ctx context.Context, q probe.Question) (o probe.Outcome) 
 	missed := false
 	for i, err := range errs {
 		_, onLink := network.Uplink(q.Stations[i].IP)
-		o.Routed = o.Routed || !q.Local && !onLink
+		o.Routed = o.Routed || !q.Local && !onLink && !l.cfg.Private
 		missed = missed || errors.Is(err, route.ErrSilent)
 		if err == nil {
 			o.Answering = append(o.Answering, q.Stations[i])

@@ -49,6 +49,7 @@ func (l *localChecks) run(ch *checker, v *judge.View, now time.Time) {
 			switch state := l.wiring(ip); {
 			case state.Trouble != nil:
 				err = state.Trouble
+			case state.Private: // the tunnel has its own tests
 			case state.Uplink == "": // it is not wired yet
 				continue
 			default:

@@ -77,7 +77,7 @@ func (Rules) Agents(s *registry.Snapshot, vm string, r registry.AddressAgents) (
 	card, _ := vmspec.Route(v.Spec)
 	added := gained(r.Agents, s.AddressAgents[vm].Agents, func(a registry.AddressAgent) string { return a.ID })
 	for _, a := range added {
-		if v.Deleted || !v.Made.Equal(r.Made) || !card.Has(a.Public.Address) || !slices.Equal(a.Servers, s.ServerNames()) {
+		if v.Deleted || !v.Made.Equal(r.Made) || !slices.Contains(card.Public(), a.Public.Address) || !slices.Equal(a.Servers, s.ServerNames()) {
 			return true, etcd.ErrChanged
 		}
 		for _, other := range s.VMs {

@@ -20,10 +20,10 @@ import (
 func (ed *Editor) saveWithAgents(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
 	stored, _ := s.VM(v.Name)
 	now, _ := vmspec.Route(v.Spec)
-	if was, _ := vmspec.Route(stored.Spec); slices.Equal(was.Addresses, now.Addresses) {
+	if was, _ := vmspec.Route(stored.Spec); slices.Equal(was.Public(), now.Public()) {
 		return c.SaveVM(ctx, s, v)
 	}
-	agents, events := followAddresses(s.AgentsOf(v), now.Addresses)
+	agents, events := followAddresses(s.AgentsOf(v), now.Public())
 	if err := c.SaveVMAndAgents(ctx, s, v, agents); err != nil {
 		return err
 	}

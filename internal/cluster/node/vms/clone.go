@@ -20,6 +20,7 @@ import (
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/nic"
 	"tandem/internal/host/site"
 )
 
@@ -64,8 +65,8 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 	if err := checkRoom(s, v); err != nil && q.Start {
 		return client.VM{}, err
 	}
-	if len(q.Networks) > 0 {
-		if err := specs.CheckCards(s, v); err != nil {
+	if len(q.Networks) > 0 || specs.HasCard(v.Spec, nic.KindPrivate) {
+		if err := specs.SettleCards(s, &v); err != nil {
 			return client.VM{}, err
 		}
 		bridges, err := cr.finder.SurveyCards(ctx, s, v.Spec)

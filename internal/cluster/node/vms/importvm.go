@@ -113,7 +113,7 @@ func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q clien
 	if err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
-	if err := specs.CheckCards(s, p.vm); err != nil {
+	if err := specs.SettleCards(s, &p.vm); err != nil {
 		return nil, err
 	}
 	if p.vm.FormerSnapshots, err = cr.catalog.Former(ctx, done.VM, h.Snapshot); err != nil {

@@ -65,6 +65,7 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := vmspec.Apply(q.Settings, &v.Spec, off); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
+	specs.AssignPrivate(s, v)
 	if q.Settings["labels"] != nil {
 		v.Spec.Labels = append(v.Spec.OperatorLabels(), was.OwnLabels()...)
 	}

@@ -28,7 +28,7 @@ function card(n) {
   const vlan = () => h("label", {}, "VLAN", h("input", { type: "number", name: "vlan" + n, min: 1, max: 4094, placeholder: "untagged" }));
   return choice(`Network ${n}`.trim(), "new-link" + n, "link" + n, [
     ["bridge", "a bridge on each host", h("label", {}, "Bridge", h("input", { name: "bridge" + n, id: "new-bridge" + n, required: true, maxlength: 15, pattern: "[^,\\/:\\s]+", value: bridges.at(-1) || "br0" })), vlan()],
-    ["route", "a routed address", field("IPv4 address, IPv6 address or both", "route" + n, { required: true, placeholder: "10.0.0.50,2001:db8::50" })],
+    ["route", "a routed address", field("IPv4 address, IPv6 address, both, or the word private", "route" + n, { required: true, placeholder: "10.0.0.50,2001:db8::50" })],
     ["switch", "a tandem switch", field("Address", "switch" + n, { required: true, placeholder: "10.0.0.9:7077", value: switches.at(-1) }, switches), vlan(), singlePointNote("switch")],
     ["none", "none"]]);
 }
@@ -120,7 +120,7 @@ export async function clone(v, snapshot) {
   const q = await confirm({ title: `Clone ${v.name}`, yes: "Clone",
     text: [snapshot ? "The new VM starts with the disks of that snapshot." : "The new VM gets copies of the disks as they are now. The original VM is not interrupted.", "The new VM has its own MAC address, but keeps the same host name until you change it in the guest.",
       ...(v.template ? [] : ["Its network cards have no cable, because its disks may hold the original's address. Change that in the guest, and then give it a network."]),
-      ...(v.template && networksOf(v.spec).some((n) => n.startsWith("route:")) ? ["It does not take the routed address, so that card has no cable until you give it a network."] : [])],
+      ...(v.template && networksOf(v.spec).some((n) => n.startsWith("route:") && !n.startsWith("route:private")) ? ["It does not take the routed address, so that card has no cable until you give it a network."] : [])],
     fields: [name(), check("start the new VM when its disks are copied", "start", true)],
     act: (q) => ask("POST", vmPath(v.name, "/clone"), { name: q.name.trim(), start: !!q.start, ...(snapshot && { snapshot }) }) });
   if (q) location.hash = "#/vm/" + encodeURIComponent(q.name.trim());
