@@ -52,17 +52,42 @@ func (c *Client) get(ctx context.Context, gets ...clientv3.Op) (ranges [][]*mvcc
 	return ranges, nil
 }
 
-// Days returns the first day of a VM's record of outages, and the days that overlap a period.
-func (c *Client) Days(ctx context.Context, vm string, from, to availability.Millis) (first availability.Day, days []availability.Day, err error) {
-	ranges, err := c.get(ctx, clientv3.OpGet(daysKey(vm), clientv3.WithPrefix(), clientv3.WithLimit(1)),
-		clientv3.OpGet(dayKey(vm, from), clientv3.WithRange(dayKey(vm, to+availability.OneDay))))
-	if err != nil {
-		return first, nil, err
+// Period is the part of a VM's record of outages that a report needs.
+type Period struct {
+	First availability.Day   // of the whole record; it is empty if the VM has no record
+	Days  []availability.Day // that overlap the period
+}
+
+const (
+	// vmsPerRead keeps a request, which has two operations for each VM, below etcd's limit of 128 operations.
+	vmsPerRead = 60
+	// daysPerRead bounds the size of an answer for a long period.
+	daysPerRead = 1024
+)
+
+// Periods returns the same period of the records of some VMs, in their order. One request serves many VMs.
+func (c *Client) Periods(ctx context.Context, vms []string, from, to availability.Millis) ([]Period, error) {
+	daysPerVM := int(max(to-from, 0)/availability.OneDay) + 2
+	list := make([]Period, 0, len(vms))
+	for some := range slices.Chunk(vms, min(max(daysPerRead/daysPerVM, 1), vmsPerRead)) {
+		var gets []clientv3.Op
+		for _, vm := range some {
+			gets = append(gets, clientv3.OpGet(daysKey(vm), clientv3.WithPrefix(), clientv3.WithLimit(1)),
+				clientv3.OpGet(dayKey(vm, from), clientv3.WithRange(dayKey(vm, to+availability.OneDay))))
+		}
+		ranges, err := c.get(ctx, gets...)
+		if err != nil {
+			return nil, err
+		}
+		for pair := range slices.Chunk(ranges, 2) {
+			p := Period{Days: daysOf(pair[1])}
+			if oldest := daysOf(pair[0]); len(oldest) > 0 {
+				p.First = oldest[0]
+			}
+			list = append(list, p)
+		}
 	}
-	if oldest := daysOf(ranges[0]); len(oldest) > 0 {
-		first = oldest[0]
-	}
-	return first, daysOf(ranges[1]), nil
+	return list, nil
 }
 
 // AllDays returns a VM's whole record of outages, in parts that each fit into one request.

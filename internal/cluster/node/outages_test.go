@@ -25,6 +25,12 @@ func (d simulated) report(query url.Values) client.Availability {
 	return r.VMs[0]
 }
 
+func (d simulated) firstDay(vm string) availability.Day {
+	stored, err := d.other.Periods(d.Context(), []string{vm}, 0, 0)
+	d.must(err)
+	return stored[0].First
+}
+
 // A VM that has served before and can't start is down in the report, in its history and in its condition, from the same moment on.
 func TestOutageIsReportedEverywhere(t *testing.T) {
 	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
@@ -70,8 +76,7 @@ func TestRecordOfOutagesIsKept(t *testing.T) {
 			Pauses: []availability.Pause{{At: today - 9, Kind: client.PauseFailover, Host: "b", Length: 340}}}
 		d.must(d.other.PaintDays(ctx, map[string][]availability.Day{"db": years.Days()}))
 		time.Sleep(time.Minute)
-		first, _, err := d.other.Days(ctx, "db", today, today)
-		if d.must(err); first.Begins != today-(availability.KeptDays-1)*availability.OneDay {
+		if first := d.firstDay("db"); first.Begins != today-(availability.KeptDays-1)*availability.OneDay {
 			t.Errorf("the record begins %d days ago", (today-first.Begins)/availability.OneDay)
 		}
 
@@ -114,8 +119,7 @@ func TestAccountsAreStoredAtOnce(t *testing.T) {
 			}
 			d.must(servers.Wait())
 		}
-		day, _, err := d.other.Days(d.Context(), "db", now, now)
-		if d.must(err); len(day.Pauses) != 2*rounds {
+		if day := d.firstDay("db"); len(day.Pauses) != 2*rounds {
 			d.Errorf("the record has %d pauses", len(day.Pauses))
 		}
 	})

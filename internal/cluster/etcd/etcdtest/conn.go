@@ -124,6 +124,7 @@ func (c *conn) Invoke(ctx context.Context, _ string, request, reply any, _ ...gr
 		}
 		return locked(c.s, func() error { return m.describe(reply) })
 	case *pb.TxnRequest:
+		c.s.Requests.Add(1)
 		if len(q.Success) > 20 {
 			c.s.Scans.Add(1)
 		}

@@ -27,6 +27,8 @@ type Server struct {
 	Drops atomic.Int64 // how many of the next transactions get no answer, because the leader changes
 	Scans atomic.Int64 // transactions that have read many prefixes
 
+	Requests atomic.Int64 // all transactions
+
 	LeaseTime time.Duration // replaces the time that a client asks for, unless it is 0
 
 	changed controller.Signal

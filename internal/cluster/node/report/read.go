@@ -47,19 +47,23 @@ func (rec *Recorder) Read(ctx context.Context, vms []client.VM, from, to time.Ti
 	own, _ := rec.Unstored(ctx)
 	servers := rec.Records.PeersUp(rec.Records.Newest())
 	unstored := append(askAll(ctx, rec, servers, "availability", func(all map[string]track) map[string]track { return all }), own)
-	var list []availability.Record
+	var names []string
 	for _, v := range vms {
-		first, days, err := c.Days(ctx, v.Name, availability.MillisOf(from), availability.MillisOf(to))
-		if err != nil {
-			return nil, err
-		}
+		names = append(names, v.Name)
+	}
+	stored, err := c.Periods(ctx, names, availability.MillisOf(from), availability.MillisOf(to))
+	if err != nil {
+		return nil, err
+	}
+	var list []availability.Record
+	for i, v := range vms {
 		var accounts []availability.Account
 		for _, tracks := range unstored {
 			if t := tracks[v.Name]; t.Made.Equal(v.Made) && t.Check() == nil {
 				accounts = append(accounts, t.Account)
 			}
 		}
-		list = append(list, availability.RecordOf(first, days, accounts...))
+		list = append(list, availability.RecordOf(stored[i].First, stored[i].Days, accounts...))
 	}
 	return list, nil
 }

@@ -112,16 +112,19 @@ func (rec *Recorder) Store(ctx context.Context, c *etcd.Client, s *registry.Snap
 
 // findRecords finds the VMs that this server has not seen serve, although another server has.
 func (rec *Recorder) findRecords(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
+	var names []string
+	var tracks []*track
+	rec.mu.Lock()
 	for _, v := range s.VMs {
-		rec.mu.Lock()
-		t := rec.trackOf(v)
-		due := !t.hasBegun() && time.Since(t.askedAt) >= time.Minute
-		rec.mu.Unlock()
-		if due {
-			first, _, _ := c.Days(ctx, v.Name, 0, 0) // it is empty after an error
-			rec.mu.Lock()
-			t.recorded, t.askedAt = len(first.Spans) > 0, time.Now()
-			rec.mu.Unlock()
+		if t := rec.trackOf(v); !t.hasBegun() && time.Since(t.askedAt) >= time.Minute {
+			names, tracks = append(names, v.Name), append(tracks, t)
 		}
+	}
+	rec.mu.Unlock()
+	stored, err := c.Periods(ctx, names, 0, 0)
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	for i, t := range tracks {
+		t.recorded, t.askedAt = err == nil && len(stored[i].First.Spans) > 0, time.Now()
 	}
 }
