@@ -22,6 +22,7 @@ type View struct {
 	Noted      condition.Memory
 	Facts      map[string]Facts            // by VM
 	Components []client.Component          // nodes, stores and switches
+	positions  map[string]int              // in VMs, by name
 	subjects   map[string]client.Component // see outageSubjects
 	tested     []client.Component          // the services, taps and addresses, which VMs list only while they fail
 	links      []client.Component          // all links, including those that Components leaves out
@@ -40,7 +41,9 @@ func (sv Survey) View(vms []client.VMInfo, voters []string) *View {
 	v.Space, v.StoreSpace = spaceOf(s)
 	v.Conditions, v.Noted = sv.clusterConditions(v, voters), s.Noted
 	v.links, _ = sv.links()
-	for _, i := range vms {
+	v.positions = make(map[string]int, len(vms))
+	for at, i := range vms {
+		v.positions[i.Name] = at
 		v.Facts[i.Name] = FactsOf(s, i.VM, voters)
 		v.tested = append(v.tested, sv.tested(&i, v.Facts[i.Name].proof)...)
 	}
@@ -49,6 +52,14 @@ func (sv Survey) View(vms []client.VMInfo, voters []string) *View {
 	}
 	v.subjects = v.outageSubjects()
 	return v
+}
+
+// VM returns a VM by name.
+func (v *View) VM(name string) (client.VMInfo, bool) {
+	if at, exists := v.positions[name]; exists {
+		return v.VMs[at], true
+	}
+	return client.VMInfo{}, false
 }
 
 // tested lists the service, the taps and the addresses of a VM that should run. Each is up if its test passes now, and otherwise

@@ -41,7 +41,7 @@ func NeedCPUModel(s *registry.Snapshot, v client.VM, in cluster.Instance, vm *cl
 	label := modelLabel(text)
 	vm.Labels = append(slices.Clone(vm.Labels), label)
 	for i, h := range hosts {
-		if has, ok := kvmOf(s.Alive[h.Name]); ok && len(has.Lacks(model)) == 0 {
+		if has, ok := kvmOf(s.Alive[h.Name]); ok && !slices.Contains(h.Labels, label) && len(has.Lacks(model)) == 0 {
 			hosts[i].Labels = append(slices.Clone(h.Labels), label)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"tandem/client"
@@ -101,9 +102,13 @@ func (s *Snapshot) ServerNames() (names []string) {
 
 // VM returns a VM by name.
 func (s *Snapshot) VM(name string) (client.VM, bool) {
-	for _, v := range s.VMs {
-		if v.Name == name {
-			return v, true
+	at := sort.Search(len(s.VMs), func(i int) bool { return s.VMs[i].Name >= name })
+	if at < len(s.VMs) && s.VMs[at].Name == name {
+		return s.VMs[at], true
+	}
+	for at := range s.VMs { // a trial adds its VM at the end
+		if s.VMs[at].Name == name {
+			return s.VMs[at], true
 		}
 	}
 	return client.VM{}, false

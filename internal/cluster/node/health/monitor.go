@@ -108,9 +108,7 @@ func (hm *Monitor) hasEtcd() bool { return hm.records.Trouble() == nil && hm.rec
 // VM returns a VM as the newest view has it.
 func (hm *Monitor) VM(name string) (client.VMInfo, bool) {
 	if v := hm.View.Load(); v != nil {
-		if at := slices.IndexFunc(v.VMs, func(i client.VMInfo) bool { return i.Name == name }); at >= 0 {
-			return v.VMs[at], true
-		}
+		return v.VM(name)
 	}
 	return client.VMInfo{}, false
 }

@@ -113,6 +113,9 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[s
 // avoidLackingHosts keeps new copies away from hosts that can't run them, by a label that only the
 // other hosts have.
 func avoidLackingHosts(s *registry.Snapshot, vms []cluster.VM, hosts []cluster.Host) {
+	for j := range hosts {
+		hosts[j].Labels = slices.Clip(hosts[j].Labels) // they may be those of a record
+	}
 	for i, vm := range vms {
 		lacks := func(h cluster.Host) bool { return s.Alive[h.Name].Lacks[vm.Name] != "" }
 		if !slices.ContainsFunc(hosts, lacks) {
@@ -122,7 +125,7 @@ func avoidLackingHosts(s *registry.Snapshot, vms []cluster.VM, hosts []cluster.H
 		vms[i].Labels = append(slices.Clone(vm.Labels), label)
 		for j, h := range hosts {
 			if !lacks(h) {
-				hosts[j].Labels = append(slices.Clone(h.Labels), label)
+				hosts[j].Labels = append(h.Labels, label)
 			}
 		}
 	}

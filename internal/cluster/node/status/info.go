@@ -113,9 +113,9 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 }
 
 // info describes a VM. The plan must be made from the same records, or it could call a pair protected that no longer exists.
-func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v client.VM, d cluster.Decision, o cluster.Observed) client.VMInfo {
+func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v client.VM, plan planner.VMPlan) client.VMInfo {
 	i := client.VMInfo{VM: v, Epoch: s.Claims[v.Name].Epoch, Template: s.Template(v)}
-	facts := rp.factsOf(s, v, d)
+	facts := rp.factsOf(s, v, plan)
 	i.BackupsReady, i.BackupsWanted = facts.Plan.Backups, facts.Plan.Wanted
 	i.Agent, i.GuestFrozen = facts.Primary.Agent, facts.Primary.GuestFrozen
 	if f := cmp.Or(s.Filling(v), s.FailedRestore(v)); f != nil {
@@ -132,17 +132,15 @@ func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v client.VM,
 		i.Address = cmp.Or(i.Address, copies[c.Host].Guest) // a new copy may not have seen it yet
 		return &client.CopyInfo{Node: c.Host, State: c.State.String(), Address: copies[c.Host].Address, Program: copies[c.Host].Program, Machine: copies[c.Host].Machine}
 	}
-	for _, in := range o.VMs {
-		if in.VM == v.Name {
-			i.Primary = show(in.Primary)
-			for _, c := range slices.Concat(in.Backups(), observe.Dismissed(s, in)) {
-				addBackup(&i, show(c))
-			}
-			i.Next, i.Failures = show(in.Next), in.Failures
-			size, wanted := client.Size{CPUs: in.Size.CPUs, Memory: in.Size.Memory}, client.Size{CPUs: v.Spec.CPUs, Memory: v.Spec.Memory}
-			if in.Primary.State == cluster.Running && size != wanted {
-				i.Running = &size
-			}
+	if in := plan.Instance; in != nil {
+		i.Primary = show(in.Primary)
+		for _, c := range slices.Concat(in.Backups(), observe.Dismissed(s, *in)) {
+			addBackup(&i, show(c))
+		}
+		i.Next, i.Failures = show(in.Next), in.Failures
+		size, wanted := client.Size{CPUs: in.Size.CPUs, Memory: in.Size.Memory}, client.Size{CPUs: v.Spec.CPUs, Memory: v.Spec.Memory}
+		if in.Primary.State == cluster.Running && size != wanted {
+			i.Running = &size
 		}
 	}
 	i.DiskCopies = observe.DiskCopies(s, v)
@@ -153,15 +151,9 @@ func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v client.VM,
 }
 
 // factsOf combines the planner's status of a VM with the facts from the records.
-func (rp *Reporter) factsOf(s *registry.Snapshot, v client.VM, d cluster.Decision) judge.Facts {
+func (rp *Reporter) factsOf(s *registry.Snapshot, v client.VM, plan planner.VMPlan) judge.Facts {
 	f := judge.FactsOf(s, v, rp.health.Voters())
-	f.Plan.Word = cluster.NotRunning
-	if at := slices.IndexFunc(d.VMs, func(st cluster.Status) bool { return st.VM == v.Name }); at >= 0 {
-		f.Plan = d.VMs[at]
-	}
-	if at := slices.IndexFunc(d.Actions, func(a cluster.Action) bool { return a.VM == v.Name }); at >= 0 {
-		f.StartsOn = d.Actions[at].To
-	}
+	f.Plan, f.StartsOn = plan.Status, plan.To
 	f.Obstacle = obstacleOf(s, v, f.Plan)
 	switch {
 	case f.Plan.Word == cluster.NoArbiter:
@@ -211,9 +203,9 @@ func (rp *Reporter) VMs(ctx context.Context) ([]client.VMInfo, error) {
 
 // vmInfos describes the VMs in the records.
 func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.Observed) []client.VMInfo {
-	list, survey := []client.VMInfo{}, judge.SurveyOf(s, time.Now())
+	list, survey, plans := make([]client.VMInfo, 0, len(s.VMs)), judge.SurveyOf(s, time.Now()), planner.Split(d, o)
 	for _, v := range s.VMs {
-		list = append(list, rp.info(s, survey, v, d, o))
+		list = append(list, rp.info(s, survey, v, plans.Of(v.Name)))
 	}
 	return list
 }
@@ -232,5 +224,5 @@ func (rp *Reporter) describe(s *registry.Snapshot, v client.VM) (client.VMInfo, 
 	if err != nil {
 		return client.VMInfo{}, err
 	}
-	return rp.info(s, judge.SurveyOf(s, time.Now()), v, d, o), nil
+	return rp.info(s, judge.SurveyOf(s, time.Now()), v, planner.Split(d, o).Of(v.Name)), nil
 }

@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/planner"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
@@ -27,7 +28,7 @@ func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot,
 			return err
 		}
 		v, _ := s.VM(vm)
-		i := rp.info(s, judge.SurveyOf(s, time.Now()), v, d, o)
+		i := rp.info(s, judge.SurveyOf(s, time.Now()), v, planner.Split(d, o).Of(v.Name))
 		if i.Paired {
 			return nil
 		}
@@ -67,7 +68,7 @@ func (rp *Reporter) TryVM(s *registry.Snapshot, v client.VM) (client.VMInfo, err
 	if err != nil {
 		return client.VMInfo{}, err
 	}
-	i := rp.info(&trial, judge.SurveyOf(&trial, time.Now()), v, d, o)
+	i := rp.info(&trial, judge.SurveyOf(&trial, time.Now()), v, planner.Split(d, o).Of(v.Name))
 	for _, a := range d.Actions {
 		if a.VM == v.Name {
 			i.Primary = &client.CopyInfo{Node: a.To, State: cluster.Starting.String()}
