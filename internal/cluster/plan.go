@@ -93,14 +93,8 @@ type HostStatus struct {
 // Plan says what to do next. Equal input, in any order, gives equal output. It
 // changes nothing and keeps nothing of its arguments.
 func Plan(d Desired, o Observed) (Decision, error) {
-	if err := valid(d, o); err != nil {
-		return Decision{}, err
-	}
-	p := &planner{policy: d.Policy, now: o.Now}
-	if err := p.addHosts(o.Hosts); err != nil {
-		return Decision{}, err
-	}
-	if err := p.addVMs(d.VMs, o.VMs); err != nil {
+	p, err := newPlanner(d, o)
+	if err != nil {
 		return Decision{}, err
 	}
 	hosts := p.account()
@@ -108,9 +102,7 @@ func Plan(d Desired, o Observed) (Decision, error) {
 	var todo [levels][]*vm
 	for i := range p.vms {
 		v := &p.vms[i]
-		v.status.Word = p.word(v)
-		v.status.Backups, v.status.Wanted = p.protectors(v), v.backupsWanted()
-		if l, ok := p.decide(v); ok {
+		if l, ok := p.assess(v); ok {
 			todo[l] = append(todo[l], v)
 		}
 	}
@@ -124,6 +116,44 @@ func Plan(d Desired, o Observed) (Decision, error) {
 		hosts[i].Memory = max(p.sites[i].room(), min(p.sites[i].memory, 0))
 	}
 	return Decision{p.actions, p.status, hosts}, nil
+}
+
+// StatusAtRest returns the status that Plan would give a VM, provided that the VM needs no action. Otherwise ok is false,
+// because the VM then competes with the others for room, and only Plan can tell the outcome.
+//
+// A VM at rest depends on the others only through the room that their copies take, and through their groups. So the
+// arguments may lack the other VMs that have no copies, and what is known about the disks and the fitness of the rest.
+func StatusAtRest(d Desired, o Observed, name string) (_ Status, ok bool) {
+	p, err := newPlanner(d, o)
+	if err != nil {
+		return Status{}, false
+	}
+	p.account()
+	for i := range p.vms {
+		if v := &p.vms[i]; v.status.VM == name {
+			_, needsAction := p.assess(v)
+			return *v.status, !needsAction
+		}
+	}
+	return Status{}, false
+}
+
+func newPlanner(d Desired, o Observed) (*planner, error) {
+	if err := valid(d, o); err != nil {
+		return nil, err
+	}
+	p := &planner{policy: d.Policy, now: o.Now}
+	if err := p.addHosts(o.Hosts); err != nil {
+		return nil, err
+	}
+	return p, p.addVMs(d.VMs, o.VMs)
+}
+
+// assess fills in a VM's status, and returns the level of its need if it has one.
+func (p *planner) assess(v *vm) (level, bool) {
+	v.status.Word = p.word(v)
+	v.status.Backups, v.status.Wanted = p.protectors(v), v.backupsWanted()
+	return p.decide(v)
 }
 
 func (p *planner) addHosts(hosts []Host) error {

@@ -150,6 +150,7 @@ func (w *world) tick() Decision {
 	if err != nil {
 		w.fail("%v", err)
 	}
+	w.checkAtRest(d)
 	var begun []string
 	for i, a := range d.Actions {
 		w.judge(a, d.Actions[:i])
@@ -567,4 +568,16 @@ func (w *world) settle(ticks int) Decision {
 		d = w.tick()
 	}
 	return d
+}
+
+// checkAtRest compares StatusAtRest with the whole plan, for another VM at each tick.
+func (w *world) checkAtRest(d Decision) {
+	if len(d.VMs) == 0 {
+		return
+	}
+	want := d.VMs[int(w.Now)%len(d.VMs)]
+	hasAction := slices.ContainsFunc(d.Actions, func(a Action) bool { return a.VM == want.VM })
+	if got, atRest := StatusAtRest(w.Desired, w.Observed, want.VM); atRest && (got != want || hasAction) {
+		w.fail("%s is at rest and %v, but the plan says %v", want.VM, got, want)
+	}
 }

@@ -60,7 +60,12 @@ func (pl *Planner) Plan(s *registry.Snapshot, now time.Time, inProgress map[stri
 }
 
 // observe converts the records to the planner's input.
-func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[string]observe.Doing) (d cluster.Desired, o cluster.Observed) {
+func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[string]observe.Doing) (cluster.Desired, cluster.Observed) {
+	return pl.observeSome(s, s.VMs, judge.SurveyOf(s, now), now, inProgress)
+}
+
+// observeSome is observe for the hosts and some of the VMs.
+func (pl *Planner) observeSome(s *registry.Snapshot, vms []client.VM, survey judge.Survey, now time.Time, inProgress map[string]observe.Doing) (d cluster.Desired, o cluster.Observed) {
 	pl.mu.Lock()
 	defer pl.mu.Unlock()
 	votes := pl.records.Votes()
@@ -74,8 +79,8 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[s
 			o.Hosts = append(o.Hosts, host)
 		}
 	}
-	survey := judge.SurveyOf(s, now)
-	for _, v := range s.VMs {
+	d.VMs, o.VMs = make([]cluster.VM, 0, len(vms)), make([]cluster.Instance, 0, len(vms))
+	for _, v := range vms {
 		vm := observe.DesiredOf(v)
 		vm.Host = judge.StartHost(s, v)
 		if _, host := s.Resume(v); host != "" {

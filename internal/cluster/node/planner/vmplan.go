@@ -3,7 +3,14 @@
 package planner
 
 import (
+	"slices"
+	"time"
+
+	"tandem/client"
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/registry"
 )
 
 // VMPlan is what a plan says about one VM.
@@ -11,6 +18,36 @@ type VMPlan struct {
 	Status   cluster.Status
 	To       string            // the host on which the VM's action puts a copy; empty if it has no such action
 	Instance *cluster.Instance // nil if nothing has been observed of the VM
+}
+
+// PlanVM returns what Plan would say about one VM. It plans the whole cluster only if that VM needs an action.
+// The survey must be of the same records and the same time.
+func (pl *Planner) PlanVM(s *registry.Snapshot, survey judge.Survey, v client.VM, now time.Time) (VMPlan, error) {
+	desired, observed := pl.observeSome(s, []client.VM{v}, survey, now, nil)
+	var plan VMPlan
+	if len(observed.VMs) > 0 {
+		plan.Instance = new(observed.VMs[0])
+	}
+	addNeighbours(s, v.Name, &desired, &observed)
+	if status, atRest := cluster.StatusAtRest(desired, observed, v.Name); atRest {
+		plan.Status = status
+		return plan, nil
+	}
+	d, o, err := pl.Plan(s, now, nil)
+	return Split(d, o).Of(v.Name), err
+}
+
+// addNeighbours adds the other VMs that have copies, with no more detail than cluster.StatusAtRest needs.
+func addNeighbours(s *registry.Snapshot, vm string, d *cluster.Desired, o *cluster.Observed) {
+	for at := range s.VMs {
+		other := &s.VMs[at]
+		if _, begun := s.States[other.Name]; !begun || other.Name == vm {
+			continue
+		}
+		if in := observe.InstanceOf(s, *other); slices.ContainsFunc(in.Copies(), observe.IsThere) {
+			d.VMs, o.VMs = append(d.VMs, observe.DesiredOf(*other)), append(o.VMs, in)
+		}
+	}
 }
 
 // Plans has the parts of one plan, by VM.

@@ -129,11 +129,21 @@ func (rc *Records) DiskHost(s *registry.Snapshot, v client.VM) (string, error) {
 
 // Load returns a copy of the view, after a read of one key has shown that it is current.
 func (rc *Records) Load(ctx context.Context) (*etcd.Client, *registry.Snapshot, error) {
+	return rc.read(ctx, (*etcd.Client).Load)
+}
+
+// Current is Load for a caller that changes no part of the records. They are shared, so they need not be decoded again.
+func (rc *Records) Current(ctx context.Context) (*registry.Snapshot, error) {
+	_, s, err := rc.read(ctx, (*etcd.Client).Current)
+	return s, err
+}
+
+func (rc *Records) read(ctx context.Context, get func(*etcd.Client, context.Context) (*registry.Snapshot, error)) (*etcd.Client, *registry.Snapshot, error) {
 	c, err := rc.Connected()
 	if err != nil {
 		return nil, nil, err
 	}
-	s, err := c.Load(ctx)
+	s, err := get(c, ctx)
 	if err != nil {
 		rc.mu.Lock()
 		defer rc.mu.Unlock()

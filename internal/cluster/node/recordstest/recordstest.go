@@ -81,3 +81,27 @@ func Host(t testing.TB, name string) (*local.Host, *records.Records) {
 	rc.SetSettings(&local.Settings{Name: name})
 	return lh, rc
 }
+
+// ManyPairs has some protected VMs, whose primaries and backups are spread over the hosts a, b and c.
+func ManyPairs(count int) *registry.Snapshot {
+	s := &registry.Snapshot{Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{}, States: map[string]registry.State{},
+		Copies: map[string]map[string]registry.Copy{}}
+	hosts := []string{"a", "b", "c"}
+	for _, host := range hosts {
+		s.Nodes = append(s.Nodes, client.Node{Name: host})
+		s.Alive[host] = registry.Alive{Release: release.Current, CPUs: 1024, Memory: 1 << 40, Free: 1 << 40, Versions: []uint32{1}, Health: &registry.Report{}}
+	}
+	for i := range count {
+		name, primary, backup := fmt.Sprintf("vm%04d", i), hosts[i%3], hosts[(i+1)%3]
+		s.VMs = append(s.VMs, client.VM{Name: name, Power: true, FT: true, Spec: client.Spec{CPUs: 1, Memory: 64 << 20, Network: "tap:" + name + ",bridge=br0"}})
+		s.Claims[name] = registry.Claim{Epoch: 3, Owner: "P", Node: primary}
+		s.Copies[name] = map[string]registry.Copy{
+			primary: {Token: "P", Role: ft.RolePrimary.String(), Epoch: 3, State: "Protected", Alive: true},
+			backup:  {Token: "B", Role: ft.RoleBackup.String(), Epoch: 4, State: "Replaying", Alive: true},
+		}
+		st := registry.State{CPUs: 1, Memory: 64 << 20, Version: 1}
+		st.SetOrders([]registry.Backup{{Host: backup, Token: "B", Owner: "P", Epoch: 3, Ready: true}})
+		s.States[name] = st
+	}
+	return s
+}

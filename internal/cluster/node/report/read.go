@@ -75,7 +75,7 @@ func (rec *Recorder) Report(ctx context.Context, query url.Values) (client.Repor
 	if err != nil {
 		return client.Report{}, err
 	}
-	_, s, err := rec.Records.Load(ctx)
+	s, err := rec.Records.Current(ctx)
 	if err != nil {
 		return client.Report{}, err
 	}

@@ -70,7 +70,7 @@ func (rp *Reporter) DaemonInfo() client.Info {
 
 // Nodes describes the hosts and the witnesses.
 func (rp *Reporter) Nodes(ctx context.Context) ([]client.NodeInfo, error) {
-	_, s, err := rp.records.Load(ctx)
+	s, err := rp.records.Current(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -190,7 +190,7 @@ func obstacleOf(s *registry.Snapshot, v client.VM, plan cluster.Status) string {
 
 // VMs describes all VMs.
 func (rp *Reporter) VMs(ctx context.Context) ([]client.VMInfo, error) {
-	_, s, err := rp.records.Load(ctx)
+	s, err := rp.records.Current(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -212,17 +212,23 @@ func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.
 
 // VM describes one VM.
 func (rp *Reporter) VM(ctx context.Context, name string) (client.VMInfo, error) {
-	_, s, v, err := rp.records.LoadVM(ctx, name)
+	s, err := rp.records.Current(ctx)
 	if err != nil {
 		return client.VMInfo{}, err
+	}
+	v, exists := s.VM(name)
+	if !exists {
+		return client.VMInfo{}, api.NotFound("VM", name)
 	}
 	return rp.describe(s, v)
 }
 
 func (rp *Reporter) describe(s *registry.Snapshot, v client.VM) (client.VMInfo, error) {
-	d, o, err := rp.planner.Plan(s, time.Now(), nil)
+	now := time.Now()
+	survey := judge.SurveyOf(s, now)
+	plan, err := rp.planner.PlanVM(s, survey, v, now)
 	if err != nil {
 		return client.VMInfo{}, err
 	}
-	return rp.info(s, judge.SurveyOf(s, time.Now()), v, planner.Split(d, o).Of(v.Name)), nil
+	return rp.info(s, survey, v, plan), nil
 }
