@@ -40,11 +40,13 @@ type watch struct {
 // watch begins the work on a VM, if this host has to test it. A suspect host keeps testing, because only a pass clears it.
 func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watch, bool) {
 	s, claim := p.records, p.records.Claims[v.Name]
-	w := &watch{Prober: p, vm: v, proof: s.Proof(v), serviceAddress: vmspec.ServiceAddress(v.Spec), own: own}
-	if at := slices.IndexFunc(copies, func(c Copy) bool { return c.VM == v.Name }); at >= 0 {
-		w.here = copies[at]
-	} else if !w.testsWithoutCopy() {
+	at := slices.IndexFunc(copies, func(c Copy) bool { return c.VM == v.Name })
+	if at < 0 && !p.testsWithoutCopy(v) {
 		return nil, false
+	}
+	w := &watch{Prober: p, vm: v, proof: s.Proof(v), serviceAddress: vmspec.ServiceAddress(v.Spec), own: own}
+	if at >= 0 {
+		w.here = copies[at]
 	}
 	w.cards, w.own.Owner = specs.CardsOf(v), claim.Owner
 	w.primaryCopy = s.Copies[v.Name][claim.Node]
@@ -73,13 +75,13 @@ func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watc
 }
 
 // testsWithoutCopy reports whether this host tests the VM although it has no copy of it.
-func (w *watch) testsWithoutCopy() bool {
-	s, vm := w.records, w.vm.Name
+func (p *Prober) testsWithoutCopy(v client.VM) bool {
+	s, vm := p.records, v.Name
 	if s.Dumped { // the records are too old to tell
 		return true
 	}
 	runs := s.Copies[vm][s.Claims[vm].Node].Alive
-	return runs && (replacesBackupHost(s, vm, w.self) || slices.Contains(w.proof.Suspects, w.self) || isRouted(w.vm))
+	return runs && (replacesBackupHost(s, vm, p.self) || slices.Contains(s.Proof(v).Suspects, p.self) || isRouted(v))
 }
 
 // isPossible reports whether the guest could use an address. The address may come from a copy's untrusted status.

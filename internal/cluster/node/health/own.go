@@ -80,11 +80,20 @@ func (hm *Monitor) LacksLAN() bool {
 	return len(bridges) > 0 && !slices.ContainsFunc(bridges, func(c registry.Check) bool { return c.Trouble == "" })
 }
 
+// FailingChecks lists this host's checks that fail.
+func (hm *Monitor) FailingChecks() []registry.Check {
+	return slices.DeleteFunc(hm.Checks(), func(c registry.Check) bool { return c.Trouble == "" })
+}
+
 // CutOffSince returns when one of a VM's bridges or uplinks on this host has last reached its LAN. It is zero while all of them do.
-func (hm *Monitor) CutOffSince(s client.Spec) time.Time {
+// failing is the result of FailingChecks, which serves for all VMs.
+func (hm *Monitor) CutOffSince(s client.Spec, failing []registry.Check) time.Time {
+	if len(failing) == 0 {
+		return time.Time{}
+	}
 	targets := judge.TargetsOf([]client.VM{{Spec: s}})
-	for _, c := range hm.Checks() {
-		if t, used := targets[c.Subject]; used && c.Trouble != "" && client.LeadsToLAN(t.Kind) {
+	for _, c := range failing {
+		if t, used := targets[c.Subject]; used && client.LeadsToLAN(t.Kind) {
 			return c.Since.Add(-hm.local.LAN.Timeout)
 		}
 	}

@@ -69,13 +69,14 @@ func (rec *Recorder) Observe(context.Context) {
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
 	current, now, exists := rec.Health.Current() != nil, rec.clock.now(), map[string]bool{}
+	failing := rec.Health.FailingChecks()
 	for at := range view.VMs {
 		i := &view.VMs[at]
 		exists[i.Name] = true
 		t := rec.trackOf(i.VM)
 		own, here := rec.Table.ReplicaOf(i.Name)
 		tests := t.sum(rec.Evidence.Service(i.Name), &rec.clock)
-		tests.Local, tests.CutOff = own.Status.Role == observe.RolePrimary, rec.clock.of(rec.Health.CutOffSince(i.Spec))
+		tests.Local, tests.CutOff = own.Status.Role == observe.RolePrimary, rec.clock.of(rec.Health.CutOffSince(i.Spec, failing))
 		s := availability.Sight(i, current, tests, now)
 		if !t.hasBegun() && s.State != client.StateServed && i.GuestAnswers.Doubt != client.DoubtUnasked {
 			continue
