@@ -117,6 +117,9 @@ type VMInfo struct {
 	Health       []Component   `json:"health,omitempty"`        // what the VM depends on
 	SinglePoints []SinglePoint `json:"single_points,omitempty"` // machines whose loss would stop the VM
 
+	Firewall *Firewall `json:"firewall,omitempty"` // while the VM runs and has rules, or had them a moment ago
+	Dropped  []Dropped `json:"dropped,omitempty"`
+
 	Agent       *GuestInfo `json:"agent,omitempty"`        // while the guest agent answers
 	GuestFrozen bool       `json:"guest_frozen,omitempty"` // The guest's file systems may still be frozen after a snapshot.
 }

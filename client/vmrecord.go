@@ -99,6 +99,9 @@ type Spec struct {
 	OnPowerOff     string   `json:"on_poweroff,omitempty" jsonschema:"enum=report,enum=start"`       // likewise
 	StartTimeout   string   `json:"start_timeout,omitempty"`                                         // how long the guest's services may take to start before a failing check resets it; the default is 30m
 
+	// The rules of the VM's firewall, as for --allow. Without any, every packet reaches the guest.
+	Allow []string `json:"allow,omitempty"`
+
 	// After a shutdown of the cluster, VMs with lower numbers start first.
 	StartOrder int `json:"start_order,omitempty" jsonschema:"minimum=-1000,maximum=1000"`
 

@@ -197,6 +197,7 @@ func replicaConfig(s client.Spec) replica.Config {
 	cfg.HangTimeout = ft.Time(hang)
 	cfg.StopOnDiskError = s.DiskError == "stop"
 	cfg.ResetOnCrash = s.OnCrash == vmspec.OnCrashReset
+	cfg.Allow = vmspec.Rules(s)
 	if s.CloneRate > 0 {
 		cfg.CloneRate = int(min(s.CloneRate, 1<<40))
 	}

@@ -33,6 +33,7 @@ func setCommand() *cobra.Command {
 				s.CheckCommands = vmspec.KeepImageCheck(s.CheckCommands, v.Spec.CheckCommands)
 			}
 			s.Checks, s.CheckCommands = slices.DeleteFunc(s.Checks, empty), slices.DeleteFunc(s.CheckCommands, empty)
+			s.Allow = slices.DeleteFunc(s.Allow, empty)
 			q := client.VMChange{Settings: vmspec.Given(c.Flags(), &s)}
 			if len(q.Settings) == 0 {
 				return usageError{errors.New("nothing to change: give a setting, such as --cpus or --memory; see tandem set --help")}
@@ -51,6 +52,9 @@ func setCommand() *cobra.Command {
 				q.Force = client.IsConfirmed(ctx)
 				return daemon.ChangeVM(ctx, list[0], q)
 			})
+			if err == nil && c.Flags().Changed("allow") {
+				err = awaitRules(ctx, daemon, list[0])
+			}
 			if err != nil {
 				return err
 			}
@@ -66,10 +70,13 @@ func setCommand() *cobra.Command {
 				}
 				fmt.Fprintln(w)
 				printSettings(w, v.Spec)
+				if c.Flags().Changed("allow") {
+					printPackets(w, client.VMInfo{Firewall: v.Firewall})
+				}
 				if c.Flags().Changed("network") {
 					printCards(w, v.Name, v.Spec)
 				}
-				for _, atOnce := range []string{"on_crash", "backups", "host", "labels", "groups", "spread", "start_order", "deletion_protection",
+				for _, atOnce := range []string{"allow", "on_crash", "backups", "host", "labels", "groups", "spread", "start_order", "deletion_protection",
 					"service_address", "checks", "check_commands", "on_check_failure", "on_poweroff", "start_timeout", "archive", "archive_keep", "archive_daily", "archive_verify"} {
 					delete(q.Settings, atOnce)
 				}
@@ -81,10 +88,10 @@ func setCommand() *cobra.Command {
 	c.Long = "Changes to CPUs and memory take effect at the next tandem start; a guest that only reboots keeps\n" +
 		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
 		"request.\n\n" +
-		"The checks, --start-timeout, --service-address, --on-poweroff, --backups, --on-crash, --start-order and\n" +
-		"--deletion-protection apply at once. So do --host, --label, --group and --spread, for the cluster's\n" +
-		"next choice of a host. --check, --check-command, --label and --group each replace the whole list, and\n" +
-		"an empty value clears it. Only that removes the check 'containers' of a Compose guest.\n\n" +
+		"The checks, --allow, --start-timeout, --service-address, --on-poweroff, --backups, --on-crash, --start-order\n" +
+		"and --deletion-protection apply at once. So do --host, --label, --group and --spread, for the cluster's\n" +
+		"next choice of a host. --allow, --check, --check-command, --label and --group each replace the whole list,\n" +
+		"and an empty value clears it. Only that removes the check 'containers' of a Compose guest.\n\n" +
 		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
 		"tandem migrate. Both copies must agree on the virtual hardware, --append, --timeout and --max-lag,\n" +
 		"so these can be changed only while the VM is off. --network replaces all of the VM's network cards,\n" +

@@ -43,7 +43,7 @@ func TestEverySettingReachesTheReplica(t *testing.T) {
 		"disk": "empty", "network": "switch:127.0.0.1:7077", "terminal": "virtio", "engine": "interpreter", "code-cache": "32M", "host-mmu": "false",
 		"second-cdrom": "empty", "guest-freeze": "false", "serial-number": "A-1", "rtc": "Nowhere/City",
 		"uuid": "4f9e1c52-7b0d-4a6e-9c31-d2a85e07b6f4", "cdrom": "empty", "boot-order": "cdrom", "timeout": "2s", "max-lag": "1s", "hang-timeout": "30s", "on-divergence": "continue", "disk-error": "stop", "on-crash": "reset", "clone-rate": "10M",
-		"failover-time": "50ms", "host-cpus": "0",
+		"allow": "tcp:443", "failover-time": "50ms", "host-cpus": "0",
 	}
 	refusals := map[string]string{"image": "none", "avx512": "only for amd64", "ignore-msrs": "only an amd64 guest", "cdrom": "--firmware uefi", "boot-order": "--firmware uefi"} // these samples have that effect
 	refusals["second-cdrom"], refusals["serial-number"], refusals["rtc"] = "--cdrom too", "amd64", "time zone"

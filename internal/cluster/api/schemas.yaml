@@ -340,6 +340,15 @@
       required: ["use"]
       properties:
         "use": {"type":"string","enum":["none","root","mounted","unknown"],"description":"none, root, mounted or unknown"}
+    Dropped:
+      type: object
+      description: "Dropped counts the packets that a VM's primary has dropped for one reason, since that copy became the primary."
+      required: ["reason","explanation","packets"]
+      properties:
+        "reason": {"type":"string","enum":["no-rule","not-ip","malformed","foreign-source","metadata","unroutable"]}
+        "explanation": {"type":"string"}
+        "packets": {"type":"integer","format":"int64"}
+        "last": {"type":"string","description":"the protocol and the addresses of the newest"}
     Event:
       type: object
       description: "Event is one thing that happened to a VM, and why."
@@ -380,6 +389,14 @@
         "done": {"type":"integer","format":"int64"}
         "over": {"type":"string","description":"why filling failed; the disks are then incomplete unless they are intact"}
         "intact": {"type":"boolean","description":"a restore has overwritten nothing so far; if it has failed, the VM can run with its old data"}
+    Firewall:
+      type: object
+      description: "Firewall is the state of the firewall of a VM that runs."
+      required: ["connections"]
+      properties:
+        "connections": {"type":"integer","description":"that the guest has opened, and whose answers come in"}
+        "pending": {"type":"boolean","description":"the primary does not have the newest rules yet"}
+        "unknown": {"items":{"type":"string"},"type":"array","description":"names after from= that stand for nobody, because no such VM has an address"}
     Forecast:
       type: object
       description: "Forecast is what becomes of one VM."
@@ -1037,6 +1054,7 @@
         "on_check_failure": {"type":"string","enum":["report","reboot"],"description":"empty means report"}
         "on_poweroff": {"type":"string","enum":["report","start"],"description":"likewise"}
         "start_timeout": {"type":"string","description":"how long the guest's services may take to start before a failing check resets it; the default is 30m"}
+        "allow": {"items":{"type":"string"},"type":"array","description":"The rules of the VM's firewall, as for --allow. Without any, every packet reaches the guest."}
         "start_order": {"type":"integer","maximum":1000,"minimum":-1000,"description":"After a shutdown of the cluster, VMs with lower numbers start first."}
         "deletion_protection": {"type":"boolean","description":"The VM and its detached disks are not deleted, and it is not rewound or restored in place. Changing this needs the role admin."}
         "cdrom": {"type":"string","description":"Absolute path of the ISO image in the CD-ROM drive, or the word empty for a drive without a disc. Without this field the VM has no drive."}
@@ -1205,6 +1223,8 @@
         "paired": {"type":"boolean","description":"Paired says that it is protected, or lacks only the witness that its cluster of two does not have."}
         "health": {"items":{"$ref":"#/components/schemas/Component"},"type":"array","description":"what the VM depends on"}
         "single_points": {"items":{"$ref":"#/components/schemas/SinglePoint"},"type":"array","description":"machines whose loss would stop the VM"}
+        "firewall": {"$ref":"#/components/schemas/Firewall","description":"while the VM runs and has rules, or had them a moment ago"}
+        "dropped": {"items":{"$ref":"#/components/schemas/Dropped"},"type":"array"}
         "agent": {"$ref":"#/components/schemas/GuestInfo","description":"while the guest agent answers"}
         "guest_frozen": {"type":"boolean","description":"The guest's file systems may still be frozen after a snapshot."}
     VMChange:

@@ -36,8 +36,14 @@ func (n *Node) checkOwnReleases() (stored release.Number, _ error) {
 }
 
 // checkPeerReleases refuses a running server that is too old or too new. Otherwise it marks the state directory with this release.
+// A server that is too old stops only the upgrade itself. Afterwards that server is the one to change, and the status says so.
 func (n *Node) checkPeerReleases(ctx context.Context, stored release.Number) error {
-	if err := n.member.CheckReleases(ctx); err != nil || stored >= release.Current {
+	err := n.member.CheckReleases(ctx)
+	if other, is := errors.AsType[*release.Mismatch](err); is && other.Release < release.Current && stored >= release.Current {
+		n.local.Log.Warn("another server must be upgraded", "err", err)
+		return nil
+	}
+	if err != nil || stored >= release.Current {
 		return err
 	}
 	if err := local.SaveJSON(filepath.Join(n.local.State, releaseFile), release.Current); err != nil { // a full drive must not stop the daemon

@@ -112,6 +112,7 @@ func TestReleasesAtStart(t *testing.T) {
 		"a server of 0.10":        {prepare: func(m stopped) { m.withServer(0) }},
 		"a server too new":        {func(m stopped) { m.withServer(tooNew) }, tooNew, "b"},
 		"a server too old":        {func(m stopped) { m.withOldServer(true) }, 0, "the server at 127.0.0.1"},
+		"an old server's return":  {prepare: func(m stopped) { stored(release.Current)(m); m.withOldServer(true) }},
 		"a stranger":              {prepare: func(m stopped) { m.withOldServer(false) }},
 	} {
 		t.Run(name, func(t *testing.T) {

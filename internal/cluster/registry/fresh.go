@@ -26,7 +26,7 @@ func (a Alive) Timeless() Alive {
 		r.Saved, r.Proven = time.Time{}, time.Time{}
 		a.Archived[vm] = r
 	}
-	if a.Health == nil {
+	if a.Packets = timelessPackets(a.Packets); a.Health == nil {
 		return a
 	}
 	a.Health = new(*a.Health)

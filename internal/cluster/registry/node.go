@@ -3,6 +3,7 @@
 package registry
 
 import (
+	"net/netip"
 	"time"
 
 	"tandem/internal/base/release"
@@ -58,6 +59,9 @@ type Alive struct {
 	Archived map[string]Archived `json:"archived,omitempty"` // by VM, of its primaries
 
 	Addresses []AddressReport `json:"addresses,omitempty"` // of its copies' routed cards
+
+	Packets map[string]Packets `json:"packets,omitempty"` // by VM, of its primaries
+	Sources []netip.Addr       `json:"sources,omitempty"` // from which its checks may come; only while some VM has a firewall
 
 	MissesPulses bool `json:"misses_pulses,omitempty"` // those of the other of two servers do not arrive
 

@@ -68,11 +68,14 @@ func checkPrivate(s *registry.Snapshot, card route.Config) error {
 	return nil
 }
 
-// CheckJoiningRelease refuses a machine whose release would not understand a VM's card.
+// CheckJoiningRelease refuses a machine whose release would not understand a VM's card or its firewall.
 func CheckJoiningRelease(s *registry.Snapshot, machine string, n release.Number) error {
 	for _, v := range s.VMs {
 		if n < privateRelease && HasCard(v.Spec, nic.KindPrivate) {
 			return api.Failf(http.StatusConflict, "the VM %s has a private card, which release %v does not know: install release %v on %s first", v.Name, n, privateRelease, machine)
+		}
+		if n < firewallRelease && len(v.Spec.Allow) > 0 {
+			return api.Failf(http.StatusConflict, "the VM %s has --allow, which release %v would ignore: install release %v on %s first", v.Name, n, firewallRelease, machine)
 		}
 	}
 	return nil

@@ -17,7 +17,8 @@ import (
 // package ft, a part of a clone, or the clone's last part behind the Seq of the
 // last entry that the machine contains (8 bytes, little-endian), or a part of a disk
 // (resync.go), in either direction, or the guest's addresses (stations.go), or frames after a
-// handover (relay.go), or the tags of the memory that a new backup has already (package migrate).
+// handover (relay.go), or the tags of the memory that a new backup has already (package migrate),
+// or an update of the firewall (firewall.go).
 const (
 	packetMessage  = 0
 	packetPart     = 1
@@ -26,6 +27,7 @@ const (
 	packetStations = 4
 	packetRelay    = 5
 	packetTags     = 6
+	packetFirewall = 7
 )
 
 // The kinds of packets that a program needs in order to stand in for a backup.
@@ -46,6 +48,8 @@ type line struct {
 
 	shared  uint64  // the announcer's version that it was told
 	shareAt ft.Time // before which it is not told again
+
+	mirrored bool // it has been sent the whole firewall
 }
 
 // lineOf returns the line that an action of the protocol means, nil if that follower has none.
@@ -118,7 +122,7 @@ func (r *Replica) arrived(l *line, ev world.ChannelEvent) (cloned bool) {
 	case world.Joined:
 		r.lines = append(r.lines, &line{Channel: ev.Channel})
 	case world.Connected:
-		l.key, l.shared = ft.NewKey(l.Key()), 0
+		l.key, l.shared, l.mirrored = ft.NewKey(l.Key()), 0, false
 		r.role.connected(l, ev.Peer)
 	case world.Packet:
 		r.packet(l, ev.Data)

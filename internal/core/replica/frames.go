@@ -3,6 +3,8 @@
 package replica
 
 import (
+	"tandem/internal/core/drops"
+	"tandem/internal/core/firewall"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replay"
 	"tandem/internal/core/vswitch"
@@ -27,6 +29,8 @@ type receiver struct {
 	ft       *ft.Primary
 	networks *[event.MaxSlots]world.Network
 	inflow   *inflow
+	firewall *firewall.Firewall
+	dropped  *drops.Counter
 
 	moreFrames bool          // a network may hold more than one turn took
 	arriving   []event.Frame // the buffer in which takeFrames collects them
@@ -55,8 +59,11 @@ func (r *receiver) takeFrames(slot event.DeviceID, n world.Network, now ft.Time)
 		if !ok {
 			break
 		}
-		frames = append(frames, f)
 		size += len(f.Data)
+		if len(f.Data) > 0 && !r.firewall.Admits(slot, f.Data, now, r.dropped) {
+			f.Data = nil
+		}
+		frames = append(frames, f)
 	}
 	r.moreFrames = r.moreFrames || len(frames) == maxFramesPerEntry || size >= maxFrameBytes
 	mark, fitted := n.Mark(), fit(r.m.Offloads(slot), frames)

@@ -83,6 +83,10 @@ func (r *backup) begin(hello ft.Hello) (err error) {
 
 // packet implements role.
 func (r *backup) packet(_ *line, kind byte, b []byte) error {
+	if kind == packetFirewall {
+		r.hadRules = true
+		return r.firewall.Apply(b, r.now)
+	}
 	if r.ft == nil {
 		return unknownPacket(kind)
 	}

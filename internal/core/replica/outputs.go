@@ -44,6 +44,7 @@ func (r *primary) emitted(o event.Output, mark event.Seq) {
 }
 
 func (r *primary) hold(o event.Output, mark event.Seq) {
+	r.track(o.Body)
 	_, exit := o.Body.(event.Exit)
 	if err := r.ft.Hold(r.now, ft.Output{ID: o.ID, Mark: mark, Size: outputSize(o.Body), Exit: exit}); err != nil {
 		r.report(Event{Kind: report.Trouble, Text: err.Error()})

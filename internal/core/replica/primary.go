@@ -62,7 +62,8 @@ type primary struct {
 // lead makes this copy the primary.
 func (r *Replica) lead(side *ft.Primary) *primary {
 	p := newPrimary(r, side)
-	p.receiver.inflow = &r.inflow
+	p.receiver.inflow, p.receiver.firewall, p.receiver.dropped = &r.inflow, &r.firewall, r.w.Dropped
+	r.firewall.Resume(r.now)
 	p.reboots.seen = r.m.Reboots()
 	p.crashes, p.diskWaits, p.display.stuckKeys = knownCrashes(r.Crashes()), newDiskWaits(r.m.Config().Devices), slices.Clone(r.keys)
 	r.role, r.side = p, side
@@ -176,6 +177,7 @@ func (r *primary) work() (next ft.Time) {
 	r.handOver()
 	r.startAgain()
 	r.announce()
+	r.shareFirewall()
 	r.display.showScreen()
 	still, due := r.sendClone()
 	full, more := r.keepSnapshot()

@@ -17,10 +17,13 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"tandem/internal/core/checkpoint"
+	"tandem/internal/core/drops"
+	"tandem/internal/core/firewall"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/migrate"
 	"tandem/internal/core/replica/report"
@@ -55,6 +58,8 @@ type Config struct {
 	Resumed bool
 	// ResetOnCrash resets a guest that has crashed; otherwise the crash is only reported.
 	ResetOnCrash bool
+	// Allow are the firewall's rules at the start. A backup gets its primary's.
+	Allow []firewall.Rule
 	// SettleEvery is how long a tracked disk remembers a change that is durable on both hosts.
 	SettleEvery ft.Time
 	// HangTimeout is how long a disk may hold the VM back before it fails over. A backup may do so for half as long.
@@ -87,6 +92,8 @@ type World struct {
 	Channel  world.Channel
 	Site     world.Site
 	Terminal world.Terminal
+	// Dropped, if set, counts what the networks drop. The firewall adds to it.
+	Dropped *drops.Counter
 	// Agent, if set, talks to the guest agent.
 	Agent world.Agent
 	// Archive, if set, leads to whoever archives the VM.
@@ -131,6 +138,8 @@ type Replica struct {
 	pairing   sharedPairing
 	held      []heldOutput // external outputs emitted and not known to have left, and what waits behind them
 	announcer announcer
+	firewall  firewall.Firewall
+	hadRules  bool // at some time; a backup of release 0.10 knows no firewall
 	inflow    inflow
 	outflow   *outflow // nil unless it has handed over, and still passes frames on
 	button    button
@@ -241,7 +250,9 @@ func newReplica(cfg Config, w World) *Replica {
 	if w.Channel != nil {
 		r.lines = []*line{{Channel: w.Channel}}
 	}
-	r.now = r.clock()
+	r.w.Dropped = cmp.Or(w.Dropped, new(drops.Counter))
+	r.firewall.SetRules(cfg.Allow)
+	r.now, r.hadRules = r.clock(), len(cfg.Allow) > 0
 	return r
 }
 

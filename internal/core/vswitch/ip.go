@@ -85,3 +85,12 @@ func QueryMLD(from MAC) []byte {
 	query := []byte{130, 5: 100, 27: 0}
 	return ethernet(MAC{0x33, 0x33, 0, 0, 0, 1}, from, typeIPv6, icmpv6Packet(linkLocal(from), [16]byte{0xff, 2, 15: 1}, 1, routerAlert, query))
 }
+
+// IPPacket returns the IPv4 or IPv6 packet of a frame with up to two VLAN tags.
+func IPPacket(frame []byte) (packet []byte, ok bool) {
+	if len(frame) < headerLen {
+		return nil, false
+	}
+	at, etherType := etherPayload(frame)
+	return frame[at:], etherType == typeIPv4 || etherType == typeIPv6
+}

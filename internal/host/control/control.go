@@ -117,6 +117,9 @@ type Status struct {
 	Rehearsal *Rehearsal    `json:"rehearsal,omitempty"` // of a copy that was started with --rehearse
 	Arrivals  []Arrival     `json:"arrivals,omitempty"`  // of a primary's routed cards
 
+	Firewall Firewall         `json:"firewall,omitzero"`
+	Dropped  []client.Dropped `json:"dropped,omitempty"`
+
 	Agent       *client.GuestInfo `json:"agent,omitempty"`        // while the guest agent answers
 	GuestFrozen bool              `json:"guest_frozen,omitempty"` // the agent has not confirmed a thaw in time
 

@@ -273,7 +273,7 @@ func (d *Copy) open() (c *running, err error) {
 		}
 	}
 	hub, viewers := term.NewHub(console, c.waker.Wake), viewer.NewHub(c.waker.Wake)
-	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate,
+	c.world = replica.World{Dropped: c.site.Dropped(), Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate,
 		Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Agent: c.agent, Viewers: viewers, RAM: c.newRAM,
 		Engine:   func(m *machine.Machine) error { c.sizeTestFrames(m); return c.Engine.Use(m, c.memory) },
 		Hardware: c.Engine.Hardware(c.waker.Wake),

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"tandem/internal/core/drops"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
 )
@@ -41,6 +42,7 @@ type gateway struct {
 	directory atomic.Pointer[Directory] // never nil
 	replies   [][]byte                  // for the guest
 	arena     event.Arena
+	dropped   *drops.Counter
 }
 
 // address is what the gateway knows of one of the guest's addresses.
@@ -75,7 +77,7 @@ func (a *address) confirm(by netip.Addr) {
 var started = time.Now().Add(-time.Second)
 
 func newGateway(cfg Config, guest vswitch.MAC, send func(event.Frame)) *gateway {
-	g := &gateway{Config: cfg, guest: guest, send: send}
+	g := &gateway{Config: cfg, guest: guest, send: send, dropped: new(drops.Counter)}
 	g.directory.Store(new(Directory))
 	for _, ip := range cfg.Addresses {
 		g.addresses = append(g.addresses, &address{ip: ip, exit: Mark{Way: Everywhere}, routers: routers{asked: map[netip.Addr]time.Time{}}})
@@ -179,10 +181,16 @@ func (g *gateway) handlePacket(f event.Frame) {
 		return
 	}
 	switch a := g.address(p.From); {
+	case p.To.IsMulticast(): // every guest sends some, such as reports of its groups
 	case a == nil:
+		g.dropped.Count(drops.ForeignSource, p.summary())
 	case slices.Contains(ownResolvers, p.To):
 		g.outlet(f)
-	case g.mayReach(p.To) && !isForMetadata(p):
+	case isForMetadata(p):
+		g.dropped.Count(drops.Metadata, p.summary())
+	case !g.mayReach(p.To):
+		g.dropped.Count(drops.Unroutable, p.summary())
+	default:
 		g.forward(a, f)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"sync"
 
+	"tandem/internal/core/drops"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
 	"tandem/internal/host/route"
@@ -21,6 +22,7 @@ type routedCard struct {
 	port    *route.Port
 	slot    int
 	started bool // the replica has the port
+	dropped drops.Counter
 }
 
 func (r *routedCard) prepare(cfg route.Config, slot int, mac vswitch.MAC) (err error) {
@@ -40,6 +42,7 @@ func (r *routedCard) start(cfg route.Config, slot int, mac vswitch.MAC, loop *ta
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.started = true
+	r.port.CountDropsIn(&r.dropped)
 	if err := r.port.Start(loop); err != nil {
 		return nil, errors.Join(err, r.port.Close())
 	}
@@ -86,3 +89,6 @@ func (s *Site) Arrivals() []route.Arrival {
 	}
 	return r.port.Arrivals()
 }
+
+// Dropped returns the counter of the packets that the routed card drops. Only the replica's loop may use it.
+func (s *Site) Dropped() *drops.Counter { return &s.routed.dropped }

@@ -71,6 +71,8 @@ var metrics = []metric{
 		func(s control.Status) float64 { return float64(guest(s).Received) }),
 	newMetric("tandem_guest_network_sent_bytes_total", "Bytes of frames that the guest sent.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(guest(s).Sent) }),
+	newMetric("tandem_firewall_connections", "Connections that the guest has opened, and that its firewall tracks.", prometheus.GaugeValue,
+		func(s control.Status) float64 { return float64(s.Firewall.Connections) }),
 	newMetric("tandem_guest_crashes_total", "Kernel panics and expired watchdogs since the VM was started. A failover keeps the count.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(processes.CrashOf(s).Count) }),
 	newMetric("tandem_guest_crashed", "1 if the guest has crashed and has not been reset since.", prometheus.GaugeValue,
@@ -95,6 +97,7 @@ var (
 	ftDesc            = prometheus.NewDesc("tandem_protection_wanted", "1 if the VM should run and have a backup.", []string{"vm"}, nil)
 	backupsDesc       = prometheus.NewDesc("tandem_backups_ready", "Backups that could take over. Only the host of the VM's primary reports this metric.", []string{"vm"}, nil)
 	backupsWantedDesc = prometheus.NewDesc("tandem_backups_wanted", "Backups that the VM should have; 0 if it has no FT or should not run.", []string{"vm"}, nil)
+	droppedDesc       = prometheus.NewDesc("tandem_guest_dropped_packets_total", "Packets to or from the guest that this copy has dropped, by reason.", []string{"vm", "reason"}, nil)
 	hostDesc          = prometheus.NewDesc("tandem_host_up", "1 if the daemon of the host or witness is sending heartbeats.", []string{"host"}, nil)
 	mismatchDesc      = prometheus.NewDesc("tandem_state_hash_mismatches_total", "Copies of the VM on this host that diverged from the log since the daemon started.", []string{"vm"}, nil)
 	followedDesc      = prometheus.NewDesc("tandem_cluster_followed", "1 if this host can reach etcd and trusts its data.", nil, nil)
@@ -121,7 +124,7 @@ func (c Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, m := range metrics {
 		out <- m.desc
 	}
-	for _, d := range []*prometheus.Desc{protectedDesc, wantedDesc, ftDesc, backupsDesc, backupsWantedDesc, mismatchDesc, hostDesc, followedDesc, votersDesc, heardDesc, expiryDesc} {
+	for _, d := range []*prometheus.Desc{protectedDesc, wantedDesc, ftDesc, backupsDesc, backupsWantedDesc, droppedDesc, mismatchDesc, hostDesc, followedDesc, votersDesc, heardDesc, expiryDesc} {
 		out <- d
 	}
 	for _, d := range slices.Concat(health.HealthDescs, verifyDescs, archiveDescs, monthDescs) {
@@ -158,6 +161,9 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		}
 		for _, m := range metrics {
 			out <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(p.Status), p.VM)
+		}
+		for _, d := range p.Status.Dropped {
+			out <- prometheus.MustNewConstMetric(droppedDesc, prometheus.CounterValue, float64(d.Packets), p.VM, d.Reason)
 		}
 		if s != nil && s.Claims[p.VM].Owner == p.Token {
 			gauge(protectedDesc, c.health.ProtectedHere(p.VM, p.Status), p.VM)

@@ -205,6 +205,7 @@ func (tb *Table) inspect(p *process, moved *bool) {
 		st, err = p.client.Status()
 		tb.passCrashPolicy(p, st)
 		tb.passTimers(p, st)
+		tb.passRules(p, st)
 		tb.holdRemains(p, st)
 	}
 	tb.mu.Lock()

@@ -35,7 +35,7 @@ func (rp *Reporter) VMsHere() []client.VMInfo {
 // infoHere describes a VM from its copy on this host. Without etcd the VM is not protected, because a copy could not claim it.
 func (rp *Reporter) infoHere(p processes.Replica) client.VMInfo {
 	i := client.VMInfo{VM: client.VM{Name: p.VM}, Epoch: p.Status.Epoch, Address: p.Status.GuestAddress, Agent: p.Status.Agent}
-	i.GuestFrozen = p.Status.GuestFrozen
+	i.GuestFrozen, i.Dropped = p.Status.GuestFrozen, p.Status.Dropped
 	s := rp.records.Newest()
 	if v, is := s.VM(p.VM); is {
 		i.VM = v

@@ -96,7 +96,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 		return nil, err
 	}
 	v := client.VM{Name: q.Name, Revision: 1, Asked: 1, Power: q.Start, FT: q.FT, Made: time.Now().UTC(), Spec: q.Spec}
-	if err := specs.SettleCards(s, &v); err != nil {
+	if err := cmp.Or(specs.SettleCards(s, &v), specs.CheckRules(s, v)); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(checkChangedArchive(ctx, s, v.Spec, client.Spec{}), checkChangedProtection(ctx, v.Spec, client.Spec{})); err != nil {

@@ -84,6 +84,9 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := ed.checkChangedCards(ctx, s, *v, was); err != nil {
 		return err
 	}
+	if err := specs.CheckRules(s, *v); err != nil && q.Settings["allow"] != nil {
+		return err
+	}
 	return ed.checkChangedSize(ctx, s, *v, was, q.Force)
 }
 

@@ -6,9 +6,9 @@ import { ask, vmPath } from "./store.js";
 import { confirm, button } from "./actions.js";
 import { menu } from "./hardware.js";
 
-const lines = (label, name, list, placeholder) => h("label", { class: "wide" }, label,
+export const lines = (label, name, list, placeholder) => h("label", { class: "wide" }, label,
   h("textarea", { name, id: "ask-" + name, rows: 3, spellcheck: "false", placeholder }, (list || []).join("\n")));
-const linesOf = (text) => text.split(/\r?\n/).map((line) => line.trim()).filter(Boolean);
+export const linesOf = (text) => text.split(/\r?\n/).map((line) => line.trim()).filter(Boolean);
 
 // changesOf leaves out what stays, because a token may have the right to change only some of these.
 function changesOf(spec, q) {

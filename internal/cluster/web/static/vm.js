@@ -18,6 +18,7 @@ import { openConsole } from "./console.js";
 import { openDisplay } from "./display.js";
 import { hasPCFirmware, hardwareButtons, networksOf, bootOrder } from "./hardware.js";
 import { checksButton, checkFacts } from "./checks.js";
+import { firewallButton, packetFacts } from "./firewall.js";
 import { tabs } from "./tabs.js";
 import { tasksCard } from "./tasks.js";
 import { verdict, muteButton } from "./verdict.js";
@@ -58,7 +59,7 @@ const guestFacts = (g) => !g ? [] : [["Guest's name", g.host_name], ["Guest's sy
 function hardware(v) {
   const s = v.spec, rows = [["CPUs", next(v, "cpus", String)], ["Memory", next(v, "memory", bytes) + (s.memory_target && s.memory_target < s.memory ? `, asked to use ${bytes(s.memory_target)}` : "")], ["Address", v.guest_address], ["Image", s.image], ["Kernel", s.kernel], ["Firmware", s.firmware], ["Boot order", hasPCFirmware(v) && bootOrder(s)], ["Network", s.network || "none"], ...networksOf(s).slice(1).map((n, i) => [`Network ${i + 2}`, n]), ["Service", s.service_port && "TCP port " + s.service_port],
     ["Backups", v.backups_wanted && `${v.backups_ready} of ${v.backups_wanted} ready`], ["Deletion protection", s.deletion_protection ? "on" : "off"], ["On a crash", s.on_crash || "report"], ["Engine", s.engine === "kvm" ? "kvm (experimental)" : s.engine], ["Maximum delay", s.max_delay], ["Detection timeout", s.timeout],
-    ...checkFacts(s), ...guestFacts(v.agent), ["Created", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
+    ...checkFacts(s), ...packetFacts(v), ...guestFacts(v.agent), ["Created", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
   return h("dl", { class: "facts" }, rows.filter((r) => r[1]).map(([k, x]) => h("div", {}, h("dt", {}, k), h("dd", {}, String(x)))));
 }
 
@@ -136,7 +137,7 @@ export function vmPage(root, name, tab) {
     put(actions, vmActions(v, clone));
     disks.draw();
     snapshots.draw();
-    put(memory, sizeButton(v), memoryButton(v), checksButton(v), muteButton(v), hardwareButtons(v));
+    put(memory, sizeButton(v), memoryButton(v), checksButton(v), firewallButton(v), muteButton(v), hardwareButtons(v));
     put(facts, hardware(v));
     screenCard.hidden = !hasPCFirmware(v);
     screen.draw();

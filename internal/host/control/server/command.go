@@ -82,6 +82,7 @@ var orders = map[control.Command]func(q url.Values) (order, error){
 	},
 	control.CmdLinkUp:         link(true),
 	control.CmdLinkDown:       link(false),
+	control.CmdAllow:          allowOrder,
 	control.CmdAsk:            askOrder,
 	"timers":                  timersOrder,
 	control.CmdDiskStay:       plain((*replica.Replica).CancelMove),

@@ -170,6 +170,7 @@ func take(r *replica.Replica) control.Status {
 	s.Timers = control.Timers{Timeout: time.Duration(r.Timers().Timeout), MaxLag: time.Duration(r.Timers().Lag),
 		Timeouts: p.Timeouts, Lateness: time.Duration(p.Lateness)}
 	s.Addresses = addressesOf(r)
+	s.Firewall, s.Dropped = firewallOf(r)
 	if ip, ok := r.GuestAddress(); ok {
 		s.GuestAddress = netip.AddrFrom4(ip).String()
 	}

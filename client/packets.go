@@ -1,0 +1,19 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+// Firewall is the state of the firewall of a VM that runs.
+type Firewall struct {
+	Connections int  `json:"connections"`       // that the guest has opened, and whose answers come in
+	Pending     bool `json:"pending,omitempty"` // the primary does not have the newest rules yet
+
+	Unknown []string `json:"unknown,omitempty"` // names after from= that stand for nobody, because no such VM has an address
+}
+
+// Dropped counts the packets that a VM's primary has dropped for one reason, since that copy became the primary.
+type Dropped struct {
+	Reason      string `json:"reason" jsonschema:"enum=no-rule,enum=not-ip,enum=malformed,enum=foreign-source,enum=metadata,enum=unroutable"`
+	Explanation string `json:"explanation"`
+	Packets     uint64 `json:"packets"`
+	Last        string `json:"last,omitempty"` // the protocol and the addresses of the newest
+}

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package observe
+
+import (
+	"net/netip"
+	"slices"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/core/firewall"
+	"tandem/internal/host/route"
+)
+
+// unaddressed has the addresses from which a server pings a guest in a subnet where it has none.
+var unaddressed = netip.MustParsePrefix("169.254.0.0/24")
+
+// RulesOf returns the rules that a VM should run with: the operator's with the addresses of the VMs that they name, and those that
+// admit the servers' checks.
+func RulesOf(s *registry.Snapshot, spec client.Spec) []string {
+	rules := vmspec.Rules(spec)
+	if len(rules) == 0 {
+		return nil
+	}
+	for i, r := range rules {
+		for _, name := range r.VMs {
+			rules[i].AddSenders(addressesOf(s, name)...)
+		}
+	}
+	var servers []netip.Addr
+	card, _ := vmspec.Route(spec)
+	for _, h := range s.Nodes {
+		if card.Private {
+			servers = append(servers, route.IDOf(h.Name).Address())
+		}
+		servers = append(servers, s.Alive[h.Name].Sources...)
+		if ip, err := netip.ParseAddr(h.Address); err == nil && h.Witness { // it checks too, but has no heartbeat
+			servers = append(servers, ip)
+		}
+	}
+	slices.SortFunc(servers, netip.Addr.Compare)
+	checks := []firewall.Rule{{Service: firewall.Ping, From: []netip.Prefix{unaddressed}}}
+	if len(servers) > 0 { // a rule without senders would admit anybody
+		checks = append(checks, vmspec.CheckedPorts(spec)...)
+	}
+	for i := range checks {
+		checks[i].AddSenders(servers...)
+	}
+	return firewall.Texts(append(rules, checks...))
+}
+
+func addressesOf(s *registry.Snapshot, vm string) []netip.Addr {
+	if v, exists := s.VM(vm); exists && !v.Deleted {
+		return vmspec.SenderAddresses(v.Spec)
+	}
+	return nil
+}
+
+// PacketsOf returns the state of a VM's firewall, and what its primary has dropped.
+func PacketsOf(s *registry.Snapshot, v client.VM) (*client.Firewall, []client.Dropped) {
+	host := s.Claims[v.Name].Node
+	p := s.Alive[host].Packets[v.Name]
+	if !s.Copies[v.Name][host].Alive || p.Rules == "" && len(v.Spec.Allow) == 0 {
+		return nil, p.Dropped
+	}
+	f := &client.Firewall{Connections: p.Connections, Pending: p.Rules != registry.DigestRules(RulesOf(s, v.Spec))}
+	for _, r := range vmspec.Rules(v.Spec) {
+		for _, name := range r.VMs {
+			if len(addressesOf(s, name)) == 0 && !slices.Contains(f.Unknown, name) {
+				f.Unknown = append(f.Unknown, name)
+			}
+		}
+	}
+	return f, p.Dropped
+}

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package observe
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+)
+
+// A name stands for its VM's addresses. The servers reach the ports that they check, and nobody else gains by that.
+func TestRulesOf(t *testing.T) {
+	db := client.Spec{Allow: []string{"tcp:5432,from=web,from=gone"}, Service: 5432, Checks: []string{"tcp:5432", "dns,query=a.example"}}
+	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}}, VMs: []client.VM{
+		{Name: "gone", Deleted: true, Spec: client.Spec{Network: "route:192.0.2.9"}}, {Name: "web", Spec: client.Spec{Network: "route:192.0.2.7"}}}}
+	own, ping := "tcp:5432,from=web,from=gone,from=192.0.2.7/32", "icmp,from=169.254.0.0/24"
+	if got := RulesOf(s, db); !slices.Equal(got, []string{own, ping}) {
+		t.Errorf("while no server has reported an address: %q", got)
+	}
+	s.Alive = map[string]registry.Alive{"a": {Sources: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}}
+	const from = ",from=10.0.0.1/32"
+	if got := RulesOf(s, db); !slices.Equal(got, []string{own, ping + from, "tcp:5432" + from, "tcp:53" + from, "udp:53" + from}) {
+		t.Errorf("got %q", got)
+	}
+	if db.Allow = nil; RulesOf(s, db) != nil {
+		t.Error("checks alone make a firewall")
+	}
+}

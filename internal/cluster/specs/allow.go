@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package specs
+
+import (
+	"net/http"
+	"strings"
+
+	"tandem/client"
+	"tandem/internal/base/release"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// firewallRelease is the first that has a firewall.
+const firewallRelease release.Number = 11
+
+// The limits of the rules that an operator writes. A daemon adds rules and senders to those.
+const maxRules, maxSenders = 64, 256
+
+// CheckRules refuses rules that would not do what they say. They may name a VM that does not exist yet.
+func CheckRules(s *registry.Snapshot, v client.VM) error {
+	if len(v.Spec.Allow) == 0 {
+		return nil
+	}
+	if old := s.Before(firewallRelease); len(old) > 0 {
+		return api.Failf(http.StatusConflict, "--allow needs release %v on every machine: upgrade %s first", firewallRelease, strings.Join(old, ", "))
+	}
+	for host, c := range s.Copies[v.Name] {
+		if c.Alive && release.Of(c.Program) < firewallRelease && c.Program != "" {
+			return api.Failf(http.StatusConflict, "--allow: the copy of %s on %s still runs a program without a firewall: replace it with tandem migrate, or restart the VM", v.Name, host)
+		}
+	}
+	senders := 0
+	for _, r := range vmspec.Rules(v.Spec) {
+		senders += len(r.From) + len(r.VMs)
+		for _, name := range r.VMs {
+			if sender, exists := s.VM(name); exists && !sender.Deleted && len(vmspec.SenderAddresses(sender.Spec)) == 0 {
+				return api.Refuse("--allow %s: %s has neither a routed card nor a --service-address: give it one, or write its address after from=", r, name)
+			}
+		}
+	}
+	if len(v.Spec.Allow) > maxRules || senders > maxSenders {
+		return api.Refuse("--allow: a VM has room for %d rules with %d senders in all: use ranges of ports and whole networks", maxRules, maxSenders)
+	}
+	return nil
+}

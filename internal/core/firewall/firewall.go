@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package firewall decides which frames reach a guest. It admits what a rule names, and the answers to what the guest has sent.
+//
+// Only the connections that the guest opens are tracked. The others pass by their rule, so no number of clients fills a table.
+// The primary's firewall decides, and reports each change of its state. A backup's firewall only applies those changes.
+package firewall
+
+import (
+	"slices"
+
+	"tandem/internal/core/drops"
+	"tandem/internal/core/ft"
+	"tandem/internal/machine/event"
+)
+
+// firstClientPort is the lowest port that Linux and Windows choose for a connection that they open.
+const firstClientPort = 32768
+
+// Firewall admits every frame while it has no rules, as its zero value does.
+type Firewall struct {
+	rules    []Rule
+	newRules bool // since the last call of Changes
+	table    table
+}
+
+// Rules returns the rules in force.
+func (f *Firewall) Rules() []Rule { return f.rules }
+
+// Connections returns how many connections are tracked.
+func (f *Firewall) Connections() int { return len(f.table.flows) }
+
+// SetRules replaces the rules. The guest's own connections stay, unless no rule is left.
+func (f *Firewall) SetRules(rules []Rule) {
+	if f.rules, f.newRules = rules, true; len(rules) == 0 {
+		f.table = table{}
+	}
+}
+
+// Resume makes a backup's firewall the one that decides. It has seen no packets, so all connections count as used now.
+func (f *Firewall) Resume(now ft.Time) { f.table.resumed = now }
+
+// Admits reports whether a frame may reach the guest's card, and counts it otherwise.
+func (f *Firewall) Admits(card event.DeviceID, frame []byte, now ft.Time, dropped *drops.Counter) bool {
+	if len(f.rules) == 0 {
+		return true
+	}
+	p := parse(frame)
+	reason := drops.NoRule
+	switch p.kind {
+	case upkeep, laterFragment: // the guest discards the fragments of a packet whose first one is missing
+		return true
+	case ordinary, echoRequest, echoReply:
+		if f.allows(p) || f.answers(card, p, now) {
+			return true
+		}
+	case failure:
+		if q := parseIP(p.quote); q.kind.hasFlow() && (f.allows(q.reversed()) || f.table.find(flowOf(card, q), now) != nil) {
+			return true
+		}
+	case notIP:
+		reason = drops.NotIP
+	case malformed:
+		reason = drops.Malformed
+	}
+	dropped.Count(reason, p.Packet)
+	return false
+}
+
+func (f *Firewall) allows(p packet) bool {
+	return slices.ContainsFunc(f.rules, func(r Rule) bool { return r.matches(p) })
+}
+
+// answers reports whether a packet belongs to a connection that the guest has opened.
+func (f *Firewall) answers(card event.DeviceID, p packet, now ft.Time) bool {
+	e := f.table.find(flowOf(card, p.reversed()), now)
+	if e == nil || p.kind == echoRequest || p.flags&(syn|ack) == syn {
+		return false
+	}
+	next := e.state
+	switch {
+	case p.flags&(fin|rst) != 0:
+		next = closing
+	case e.state != unanswered:
+	case p.Protocol == tcp:
+		next = open
+	default:
+		next = answered
+	}
+	f.table.move(e, next, now)
+	return true
+}
+
+// Sent notes a frame that the guest sends. It must be called before the frame leaves.
+func (f *Firewall) Sent(card event.DeviceID, frame []byte, now ft.Time) {
+	if len(f.rules) == 0 {
+		return
+	}
+	p := parse(frame)
+	if p.kind != ordinary && p.kind != echoRequest {
+		return
+	}
+	id := flowOf(card, p)
+	e := f.table.find(id, now)
+	switch {
+	case e == nil:
+		if opens(p) && (p.flags&syn != 0 || !f.allows(p.reversed())) {
+			f.table.add(id, now)
+		}
+	case p.flags&(fin|rst) != 0:
+		f.table.move(e, closing, now)
+	case e.state == closing && p.flags&syn != 0:
+		f.table.move(e, unanswered, now)
+	case e.state == closing && p.hasData: // the peer has closed only its half, or somebody has forged a reset
+		f.table.move(e, open, now)
+	default:
+		f.table.move(e, e.state, now)
+	}
+}
+
+// opens reports whether a packet without a tracked connection starts one. A TCP connection that is older than the first rule is
+// taken up if the guest seems to be its client.
+func opens(p packet) bool {
+	return p.Protocol != tcp || p.flags&(syn|ack) == syn || p.flags&(syn|rst) == 0 && p.From.Port() >= firstClientPort
+}
