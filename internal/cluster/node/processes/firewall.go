@@ -10,6 +10,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
@@ -42,16 +43,28 @@ func (tb *Table) Packets() map[string]registry.Packets {
 }
 
 // Sources returns the addresses from which this host's checks may come, if any VM has a firewall.
-func (tb *Table) Sources() (list []netip.Addr) {
-	if !slices.ContainsFunc(tb.records.Newest().VMs, func(v client.VM) bool { return len(v.Spec.Allow) > 0 }) {
+func (tb *Table) Sources() []netip.Addr {
+	vms := tb.records.Newest().VMs
+	if !slices.ContainsFunc(vms, func(v client.VM) bool { return len(v.Spec.Allow) > 0 }) {
 		return nil
 	}
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
 		tb.local.Log.Warn("cannot list this host's addresses, so firewalls drop its checks", "err", err)
 	}
+	return sourcesAmong(addresses, vms)
+}
+
+// sourcesAmong leaves out the guests' addresses, which a provider's agent may have added to a device.
+func sourcesAmong(addresses []net.Addr, vms []client.VM) (list []netip.Addr) {
+	var guests []netip.Addr
+	for _, v := range vms {
+		card, _ := vmspec.Route(v.Spec)
+		guests = append(guests, card.Addresses...)
+	}
 	for _, a := range addresses {
-		if own, err := netip.ParsePrefix(a.String()); err == nil && own.Addr().IsGlobalUnicast() && len(list) < maxSources {
+		own, err := netip.ParsePrefix(a.String())
+		if err == nil && own.Addr().IsGlobalUnicast() && !slices.Contains(guests, own.Addr()) && len(list) < maxSources {
 			list = append(list, own.Addr())
 		}
 	}
