@@ -24,8 +24,8 @@ func CheckRules(s *registry.Snapshot, v client.VM) error {
 	if len(v.Spec.Allow) == 0 {
 		return nil
 	}
-	if old := s.Before(firewallRelease); len(old) > 0 {
-		return api.Failf(http.StatusConflict, "--allow needs release %v on every machine: upgrade %s first", firewallRelease, strings.Join(old, ", "))
+	if err := CheckFirewallRelease(s, v.Spec); err != nil {
+		return err
 	}
 	for host, c := range s.Copies[v.Name] {
 		if c.Alive && release.Of(c.Program) < firewallRelease && c.Program != "" {
@@ -43,6 +43,14 @@ func CheckRules(s *registry.Snapshot, v client.VM) error {
 	}
 	if len(v.Spec.Allow) > maxRules || senders > maxSenders {
 		return api.Refuse("--allow: a VM has room for %d rules with %d senders in all: use ranges of ports and whole networks", maxRules, maxSenders)
+	}
+	return nil
+}
+
+// CheckFirewallRelease refuses rules while a machine would ignore them. It is the only check of the rules that an import or a restore brings.
+func CheckFirewallRelease(s *registry.Snapshot, spec client.Spec) error {
+	if old := s.Before(firewallRelease); len(old) > 0 && len(spec.Allow) > 0 {
+		return api.Failf(http.StatusConflict, "--allow needs release %v on every machine: upgrade %s first", firewallRelease, strings.Join(old, ", "))
 	}
 	return nil
 }
