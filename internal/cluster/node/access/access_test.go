@@ -53,6 +53,8 @@ func TestTenantSpecs(t *testing.T) {
 		`"cdrom": "/disc.iso"`:                  false,
 		`"disks": ["` + recordstest.Disk + `"]`: false,
 		`"disks": ["nbd://127.0.0.1:1/x"]`:      false,
+		`"allow": ["icmp,from=plant-2"]`:        true,
+		`"allow": ["icmp,from=secret"]`:         false,
 		`"groups": ["theirs"]`:                  false,
 		`"network": "tap:theirs,bridge=br0"`:    false,
 	} {

@@ -99,8 +99,17 @@ func (t tenant) checkSpec(v client.VM, was client.Spec) error {
 		each(files, []string{"", was.Firmware, was.CDROM, was.SecondCDROM}, t.checkFile),
 		each(s.Disks, was.Disks, t.checkDisk),
 		each(s.Groups, was.Groups, t.checkGroup),
+		each(sendersOf(s), sendersOf(was), func(vm string) error { return useVM(t.Scope, vm) }),
 		each(specs.NetworksOf(s), specs.NetworksOf(was), t.checkNetwork),
 		t.checkMACs(v, was))
+}
+
+// sendersOf lists the VMs that the rules name. The status shows whether each of those exists.
+func sendersOf(s client.Spec) (vms []string) {
+	for _, r := range vmspec.Rules(s) {
+		vms = append(vms, r.VMs...)
+	}
+	return vms
 }
 
 func fieldsOf(s client.Spec) (fields map[string]json.RawMessage) {
