@@ -39,6 +39,16 @@ func (f follower) connectedOnce() {
 	}
 }
 
+// pasteFirewall gives the machines the firewall of the guide.
+func pasteFirewall(l *lab.Lab) {
+	_, recipe, _ := strings.Cut(string(lab.FileContent(l.T, "../../../docs/guide/rented.md")), "```nft\n")
+	recipe, _, _ = strings.Cut(recipe, "```")
+	recipe = strings.NewReplacer("198.51.100.1", l.SubnetAddress("a"), "198.51.100.2", l.SubnetAddress("b"), "192.0.2.3", l.SubnetAddress(lab.Witness)).Replace(recipe)
+	for _, m := range l.Members {
+		l.Firewall(m, recipe)
+	}
+}
+
 // watchRouter counts the packets for and from an address that the router passes on. The result checks that there were none.
 func watchRouter(l *lab.Lab, match string) (sawNothing func()) {
 	l.Firewall(lab.World, "table ip watch { chain passing { type filter hook prerouting priority 0; "+match+" counter; }; }")
@@ -98,6 +108,7 @@ func TestPrivateCard(t *testing.T) {
 	l := lab.NewSubnets(t)
 	l.Batch(lab.World, "route add 10.98.0.60 via "+l.SubnetAddress("b"))
 	sawNothing := watchRouter(l, "ip saddr . ip daddr { 10.237.0.0/16 . 0.0.0.0/0, 10.98.0.0/16 . 10.237.0.0/16 }")
+	pasteFirewall(l)
 	l.CreateRouted("db", "private", "--host", "a", "--service-port", "6379", "--allow", "tcp:6379,from=web")
 	l.CreateRouted("web", "10.98.0.60", "--host", "b")
 	proven := func(primary string) {
