@@ -4,6 +4,8 @@ package registry
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	"tandem/client"
 	"tandem/internal/base/release"
@@ -26,4 +28,14 @@ func (s *Snapshot) Before(n release.Number) (machines []string) {
 		}
 	}
 	return machines
+}
+
+// CopyBefore returns a host on which a VM has a running copy of a release before n, or "" if there is none.
+func (s *Snapshot) CopyBefore(vm string, n release.Number) string {
+	for _, host := range slices.Sorted(maps.Keys(s.Copies[vm])) {
+		if c := s.Copies[vm][host]; c.Alive && c.Program != "" && release.Of(c.Program) < n {
+			return host
+		}
+	}
+	return ""
 }

@@ -3,6 +3,7 @@
 package specs
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 )
 
 // firewallRelease is the first that has a firewall.
@@ -27,22 +29,34 @@ func CheckRules(s *registry.Snapshot, v client.VM) error {
 	if err := CheckFirewallRelease(s, v.Spec); err != nil {
 		return err
 	}
-	for host, c := range s.Copies[v.Name] {
-		if c.Alive && release.Of(c.Program) < firewallRelease && c.Program != "" {
-			return api.Failf(http.StatusConflict, "--allow: the copy of %s on %s still runs a program without a firewall: replace it with tandem migrate, or restart the VM", v.Name, host)
-		}
+	if host := s.CopyBefore(v.Name, firewallRelease); host != "" {
+		return api.Failf(http.StatusConflict, "--allow: the copy of %s on %s still runs a program without a firewall: replace it with tandem migrate, or restart the VM", v.Name, host)
 	}
 	senders := 0
 	for _, r := range vmspec.Rules(v.Spec) {
 		senders += len(r.From) + len(r.VMs)
 		for _, name := range r.VMs {
-			if sender, exists := s.VM(name); exists && !sender.Deleted && len(vmspec.SenderAddresses(sender.Spec)) == 0 {
-				return api.Refuse("--allow %s: %s has neither a routed card nor a --service-address: give it one, or write its address after from=", r, name)
+			if sender, exists := s.VM(name); exists && !sender.Deleted {
+				if err := checkSender(sender, v); err != nil {
+					return api.Refuse("--allow %s: %v", r, err)
+				}
 			}
 		}
 	}
 	if len(v.Spec.Allow) > maxRules || senders > maxSenders {
 		return api.Refuse("--allow: a VM has room for %d rules with %d senders in all: use ranges of ports and whole networks", maxRules, maxSenders)
+	}
+	return nil
+}
+
+// checkSender refuses a VM after from= whose packets would never come from an address that its name stands for.
+func checkSender(sender, to client.VM) error {
+	_, isRouted := vmspec.Route(to.Spec)
+	switch {
+	case len(vmspec.SenderAddresses(sender.Spec)) == 0:
+		return fmt.Errorf("%s has neither a routed card nor a --service-address: give it one, or write its address after from=", sender.Name)
+	case HasCard(sender.Spec, nic.KindPrivate) && sender.Spec.ServiceAddress == "" && !isRouted:
+		return fmt.Errorf("%s is private, and reaches %s through NAT: give %[2]s a routed card, or write the servers' addresses after from=", sender.Name, to.Name)
 	}
 	return nil
 }

@@ -20,7 +20,10 @@ func TestCheckRules(t *testing.T) {
 			s.Copies = map[string]map[string]registry.Copy{"db": {"a": {Alive: true, Program: "0.10.0"}}}
 		},
 		"neither a routed card": func(s *registry.Snapshot, _ *client.Spec) { s.VMs = []client.VM{{Name: "web"}} },
-		"room for 64 rules":     func(_ *registry.Snapshot, spec *client.Spec) { spec.Allow = slices.Repeat(spec.Allow, 65) },
+		"through NAT": func(s *registry.Snapshot, _ *client.Spec) {
+			s.VMs = []client.VM{{Name: "web", Spec: client.Spec{Network: "route:private,10.237.0.9"}}}
+		},
+		"room for 64 rules": func(_ *registry.Snapshot, spec *client.Spec) { spec.Allow = slices.Repeat(spec.Allow, 65) },
 	} {
 		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Release: 11}}}
 		v := client.VM{Name: "db", Spec: client.Spec{Allow: []string{"tcp:5432,from=web"}}}

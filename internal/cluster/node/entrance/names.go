@@ -4,7 +4,9 @@ package entrance
 
 import (
 	"fmt"
+	"slices"
 
+	"tandem/client"
 	"tandem/internal/base/release"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
@@ -19,7 +21,7 @@ func (e *Entrance) storeNames(s *registry.Snapshot) error {
 	if len(*e.guests.Load()) == 0 {
 		return nil
 	}
-	d := route.NewDirectory(len(s.Before(resolverRelease)) > 0)
+	d := route.NewDirectory(mayLackResolver(s))
 	for _, v := range s.VMs {
 		if cfg, routed := vmspec.Route(v.Spec); routed && !v.Deleted {
 			d.Add(v.Name, cfg)
@@ -29,4 +31,15 @@ func (e *Entrance) storeNames(s *registry.Snapshot) error {
 		return fmt.Errorf("store the names of the routed guests: %w", err)
 	}
 	return nil
+}
+
+// mayLackResolver reports whether a routed guest may yet continue in a copy whose gateway has no resolver.
+func mayLackResolver(s *registry.Snapshot) bool {
+	return len(s.Before(resolverRelease)) > 0 || slices.ContainsFunc(s.VMs, func(v client.VM) bool {
+		if s.CopyBefore(v.Name, resolverRelease) == "" {
+			return false
+		}
+		_, routed := vmspec.Route(v.Spec)
+		return routed
+	})
 }

@@ -32,7 +32,7 @@ func TestReferenceOfMetrics(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if slices.ContainsFunc(metrics, func(c metric) bool { return c.desc == d }) || d == protectedDesc || d == backupsDesc || d == mismatchDesc {
+		if slices.ContainsFunc(metrics, func(c metric) bool { return c.desc == d }) || d == protectedDesc || d == backupsDesc || d == droppedDesc || d == mismatchDesc {
 			ofCopies = append(ofCopies, []string{"`" + m[1] + "`", help})
 		} else {
 			ofCluster = append(ofCluster, []string{"`" + m[1] + "`", strings.ReplaceAll(m[3], ",", ", "), help})
