@@ -41,7 +41,7 @@ func quietExchanges(l *lab.Lab, guest *lab.Console) (use func(when string)) {
 	l.T.Cleanup(func() { server.Close() })
 	return func(when string) {
 		l.T.Helper()
-		l.Must(conn.SetDeadline(time.Now().Add(2*time.Minute)))
+		l.Must(conn.SetDeadline(time.Now().Add(2 * time.Minute)))
 		lab.Must(io.WriteString(conn, when))
 		if _, err := io.ReadFull(conn, got[:len(when)]); err != nil || string(got[:len(when)]) != when {
 			l.Fatalf("%s, the guest's connection brings %q: %v", when, got, err)
