@@ -24,7 +24,7 @@ type Directory struct {
 	Older []netip.Addr `json:",omitempty"`
 }
 
-// NewDirectory returns a directory with this server's resolvers and no guests. mixed says that a machine still runs release 0.10.
+// NewDirectory returns a directory with this server's resolvers and no guests. mixed says that a machine or a copy still runs release 0.10.
 func NewDirectory(mixed bool) (d Directory) {
 	if d.Resolvers = netswitch.NameServers(netswitch.ResolvConf); len(d.Resolvers) == 0 {
 		d.Resolvers = []string{"127.0.0.1"} // resolv.conf(5)
