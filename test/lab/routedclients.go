@@ -4,17 +4,20 @@ package lab
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
+	"golang.org/x/sys/unix"
 )
 
 // Conversation is a connection that a guest has opened to the world, and on which it sends back what it gets.
@@ -84,6 +87,22 @@ func (l *Lab) WriterGoesOn(w *Writer, when string) {
 	})
 }
 
+// maxUnanswered is how many pings may be under way. A busy machine delays them and then delivers them all at once, so they must fit
+// into a tap's queue, and their answers into the test's own socket.
+const maxUnanswered = 400
+
+// listenForPings opens a socket in the world that has room for maxUnanswered answers.
+func (l *Lab) listenForPings(network, address string) (conn net.PacketConn) {
+	roomy := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
+		closed := c.Control(func(fd uintptr) {
+			err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, maxUnanswered*8<<10)
+		})
+		return errors.Join(closed, err)
+	}}
+	l.Must(l.Inside(World, func() (err error) { conn, err = roomy.ListenPacket(l.T.Context(), network, address); return err }))
+	return conn
+}
+
 // LosesNoPing sends 100 full-sized pings a second from the world while something happens, and checks that each is answered.
 func (l *Lab) LosesNoPing(address, what string, happen func()) {
 	l.T.Helper()
@@ -92,9 +111,9 @@ func (l *Lab) LosesNoPing(address, what string, happen func()) {
 	if to.Is6() {
 		network, from, request, size = "ip6:ipv6-icmp", WorldAddress6, ipv6.ICMPTypeEchoRequest, 1452
 	}
-	var conn net.PacketConn
-	l.Must(l.Inside(World, func() (err error) { conn, err = net.ListenPacket(network, from); return err }))
+	conn := l.listenForPings(network, from)
 	var waiting sync.Map
+	var answered atomic.Int64
 	var stop atomic.Bool
 	var sending, receiving sync.WaitGroup
 	defer receiving.Wait()
@@ -102,10 +121,13 @@ func (l *Lab) LosesNoPing(address, what string, happen func()) {
 	defer sending.Wait()
 	defer stop.Store(true)
 	sending.Go(func() {
-		for number := 0; !stop.Load(); number++ {
+		for number := 0; !stop.Load(); time.Sleep(10 * time.Millisecond) {
+			if int64(number)-answered.Load() >= maxUnanswered {
+				continue
+			}
 			waiting.Store(number, time.Now())
 			_, _ = conn.WriteTo(Must((&icmp.Message{Type: request, Body: &icmp.Echo{ID: 1, Seq: number, Data: make([]byte, size)}}).Marshal(nil)), &net.IPAddr{IP: to.AsSlice()})
-			time.Sleep(10 * time.Millisecond)
+			number++
 		}
 	})
 	receiving.Go(func() {
@@ -116,7 +138,9 @@ func (l *Lab) LosesNoPing(address, what string, happen func()) {
 			}
 			if m, err := icmp.ParseMessage(request.Protocol(), b[:n]); err == nil && m.Type != request {
 				if echo, is := m.Body.(*icmp.Echo); is {
-					waiting.Delete(echo.Seq)
+					if _, first := waiting.LoadAndDelete(echo.Seq); first {
+						answered.Add(1)
+					}
 				}
 			}
 		}
