@@ -10,9 +10,15 @@ type Firewall struct {
 	Unknown []string `json:"unknown,omitempty"` // names after from= that stand for nobody, because no such VM has an address
 }
 
+// RoutedCard is the state of the routed card of a VM that runs.
+type RoutedCard struct {
+	MTU     int      `json:"mtu"`               // in force, in bytes; it is not raised above the one that the VM was started with, unless that was 1500
+	Pending []string `json:"pending,omitempty"` // the hosts whose copies do not have the card's newest settings yet
+}
+
 // Dropped counts the packets that a VM's primary has dropped for one reason, since that copy became the primary.
 type Dropped struct {
-	Reason      string `json:"reason" jsonschema:"enum=no-rule,enum=not-ip,enum=malformed,enum=foreign-source,enum=metadata,enum=unroutable"`
+	Reason      string `json:"reason" jsonschema:"enum=no-rule,enum=not-ip,enum=malformed,enum=foreign-source,enum=metadata,enum=unroutable,enum=closed-network,enum=too-big"`
 	Explanation string `json:"explanation"`
 	Packets     uint64 `json:"packets"`
 	Last        string `json:"last,omitempty"` // the protocol and the addresses of the newest

@@ -120,6 +120,8 @@ type VMInfo struct {
 	Firewall *Firewall `json:"firewall,omitempty"` // while the VM runs and has rules, or had them a moment ago
 	Dropped  []Dropped `json:"dropped,omitempty"`
 
+	RoutedCard *RoutedCard `json:"routed_card,omitempty"`
+
 	Agent       *GuestInfo `json:"agent,omitempty"`        // while the guest agent answers
 	GuestFrozen bool       `json:"guest_frozen,omitempty"` // The guest's file systems may still be frozen after a snapshot.
 }

@@ -127,9 +127,8 @@ func (s setting) fields(spec client.Spec) client.Changes {
 
 // differs reports whether the setting has different effects in two specs.
 func (s setting) differs(a, b client.Spec) bool {
-	if leavesAddress(a) || leavesAddress(b) {
-		a, b = withoutPrivateAddress(a), withoutPrivateAddress(b)
-	}
+	anyAddress := leavesAddress(a) || leavesAddress(b)
+	a, b = withoutClustersChoices(a, anyAddress), withoutClustersChoices(b, anyAddress)
 	return !reflect.DeepEqual(s.fields(effective(a)), s.fields(effective(b)))
 }
 
@@ -139,10 +138,17 @@ func leavesAddress(spec client.Spec) bool {
 	return card.Private && len(card.Addresses) == 0
 }
 
-func withoutPrivateAddress(spec client.Spec) client.Spec {
+// withoutClustersChoices leaves out the name of a routed card's tap, and the address of a private card if any will do.
+func withoutClustersChoices(spec client.Spec, anyAddress bool) client.Spec {
+	if _, routed := vmspec.Route(spec); !routed {
+		return spec
+	}
 	var cards []string
 	for _, card := range vmspec.Cards(spec) {
-		cards = append(cards, card.WithPrivateAddress(netip.Addr{}).String())
+		if anyAddress {
+			card = card.WithPrivateAddress(netip.Addr{})
+		}
+		cards = append(cards, card.WithRoutedTap("").String())
 	}
 	spec.SetNetworks(cards)
 	return spec

@@ -374,8 +374,13 @@ dhcp-clients: tools ## Debian's DHCP clients configure a routed card, for IPv4 a
 		TANDEM_TIER=trial TANDEM_CLIENTS=$$packages $(GO) test -count=1 -timeout 0 -v -run TestRealClients ./internal/host/route; \
 		failed=$$?; rm -r $$packages; exit $$failed
 
-bench-routed: build ## the request rates and the pause of a routed card beside those of a bridge; as root
-	$(E2E)/routed -run TestMeasureBesideBridge
+#> waiting root: nginx in a public guest and PostgreSQL in a [private one](../guide/rented.md), through power cuts behind BIRD and at a provider
+web-and-database: TOOLS = iproute2 nftables tcpdump
+web-and-database: tools build ## nginx and PostgreSQL in two guests keep their connections through power cuts, and the router sees no SQL; as root
+	$(E2E)/routed -run TestWebAndDatabase
+
+bench-routed: build ## the request rates and the pause of a routed card beside those of a bridge, with a firewall, and between guests; as root
+	$(E2E)/routed -run TestMeasure
 
 bench-cluster: TOOLS = iproute2 e2fsprogs openssh-client
 bench-cluster: tools build ## the tutorial's guest in a cluster: boots, short programs, Redis and nginx; OTHER=program measures a second tandem; as root

@@ -12,16 +12,22 @@ import (
 
 // awaitRules waits until a VM's primary has its newest rules, if the VM runs.
 func awaitRules(ctx context.Context, daemon *client.Client, vm string) error {
+	if !awaitSettled(ctx, daemon, vm, func(v client.VMInfo) bool { return v.Firewall == nil || !v.Firewall.Pending }) {
+		return fmt.Errorf("the rules are stored, but the primary of %s has not confirmed them: tandem status shows what delays its host", vm)
+	}
+	return nil
+}
+
+// awaitSettled reports whether a VM comes to fulfil a condition before it counts as stuck.
+func awaitSettled(ctx context.Context, daemon *client.Client, vm string, settled func(client.VMInfo) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, stuckTime)
 	defer cancel()
-	for ; ; <-after() {
-		switch v, err := daemon.VM(ctx, vm); {
-		case err == nil && (v.Firewall == nil || !v.Firewall.Pending):
-			return nil
-		case ctx.Err() != nil:
-			return fmt.Errorf("the rules are stored, but the primary of %s has not confirmed them: tandem status shows what delays its host", vm)
+	for ; ctx.Err() == nil; <-after() {
+		if v, err := daemon.VM(ctx, vm); err == nil && settled(v) {
+			return true
 		}
 	}
+	return false
 }
 
 // printPackets prints the state of a VM's firewall, and what was dropped.

@@ -55,6 +55,9 @@ func setCommand() *cobra.Command {
 			if err == nil && c.Flags().Changed("allow") {
 				err = awaitRules(ctx, daemon, list[0])
 			}
+			if err == nil && c.Flags().Changed("network") {
+				err = awaitRoute(ctx, daemon, list[0])
+			}
 			if err != nil {
 				return err
 			}
@@ -75,8 +78,10 @@ func setCommand() *cobra.Command {
 				}
 				if c.Flags().Changed("network") {
 					printCards(w, v.Name, v.Spec)
+					printRoutedCard(w, v)
+					printLease(w, v)
 				}
-				for _, atOnce := range []string{"allow", "on_crash", "backups", "host", "labels", "groups", "spread", "start_order", "deletion_protection",
+				for _, atOnce := range []string{"network", "more_networks", "allow", "on_crash", "backups", "host", "labels", "groups", "spread", "start_order", "deletion_protection",
 					"service_address", "checks", "check_commands", "on_check_failure", "on_poweroff", "start_timeout", "archive", "archive_keep", "archive_daily", "archive_verify"} {
 					delete(q.Settings, atOnce)
 				}
@@ -95,7 +100,8 @@ func setCommand() *cobra.Command {
 		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
 		"tandem migrate. Both copies must agree on the virtual hardware, --append, --timeout and --max-lag,\n" +
 		"so these can be changed only while the VM is off. --network replaces all of the VM's network cards,\n" +
-		"and --append all that was given for its kernel command line.\n\n" +
+		"and --append all that was given for its kernel command line. The addresses, mtu= and dns= of a routed\n" +
+		"card also change while the VM runs.\n\n" +
 		"A size is refused if the kernel does not fit into it or no host has that much. --yes is required for\n" +
 		"much less memory than the guest uses now, and for a size that leaves no host for the backup."
 	loss.add(c, "proceed even if the guest may run out of memory or lose its backup, or if its archive deletes history")

@@ -87,6 +87,7 @@ func infoCommand() *cobra.Command {
 				fmt.Fprintf(w, "CPUs\t%d\nmemory\t%s\nimage\t%s\nkernel\t%s\n", v.Spec.CPUs, memory, v.Spec.Image, v.Spec.Kernel)
 				printCards(w, v.Name, v.Spec)
 				fmt.Fprintf(w, "address\t%s\n", guestAddress(v))
+				printRoutedCard(w, v)
 				printPackets(w, v)
 				printGuestInfo(w, v.Agent)
 				if r := v.Running; r != nil {

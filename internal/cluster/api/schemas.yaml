@@ -345,7 +345,7 @@
       description: "Dropped counts the packets that a VM's primary has dropped for one reason, since that copy became the primary."
       required: ["reason","explanation","packets"]
       properties:
-        "reason": {"type":"string","enum":["no-rule","not-ip","malformed","foreign-source","metadata","unroutable"]}
+        "reason": {"type":"string","enum":["no-rule","not-ip","malformed","foreign-source","metadata","unroutable","closed-network","too-big"]}
         "explanation": {"type":"string"}
         "packets": {"type":"integer","format":"int64"}
         "last": {"type":"string","description":"the protocol and the addresses of the newest"}
@@ -915,6 +915,13 @@
         "other_disks": {"type":"string","enum":["keep","overwrite"],"description":"for the VM itself, as in RestoreSnapshotRequest"}
         "discard_present": {"type":"boolean","description":"rewind the VM itself although its archive lacks its present state"}
         "rewrite_disks": {"type":"boolean","description":"write every block of its disks, because they may be damaged"}
+    RoutedCard:
+      type: object
+      description: "RoutedCard is the state of the routed card of a VM that runs."
+      required: ["mtu"]
+      properties:
+        "mtu": {"type":"integer","description":"in force, in bytes; it is not raised above the one that the VM was started with, unless that was 1500"}
+        "pending": {"items":{"type":"string"},"type":"array","description":"the hosts whose copies do not have the card's newest settings yet"}
     Sample:
       type: object
       description: "Sample is how a VM's primary did for about a second."
@@ -1225,6 +1232,7 @@
         "single_points": {"items":{"$ref":"#/components/schemas/SinglePoint"},"type":"array","description":"machines whose loss would stop the VM"}
         "firewall": {"$ref":"#/components/schemas/Firewall","description":"while the VM runs and has rules, or had them a moment ago"}
         "dropped": {"items":{"$ref":"#/components/schemas/Dropped"},"type":"array"}
+        "routed_card": {"$ref":"#/components/schemas/RoutedCard"}
         "agent": {"$ref":"#/components/schemas/GuestInfo","description":"while the guest agent answers"}
         "guest_frozen": {"type":"boolean","description":"The guest's file systems may still be frozen after a snapshot."}
     VMChange:

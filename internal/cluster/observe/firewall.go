@@ -25,7 +25,7 @@ func RulesOf(s *registry.Snapshot, spec client.Spec) []string {
 	}
 	for i, r := range rules {
 		for _, name := range r.VMs {
-			rules[i].AddSenders(addressesOf(s, name)...)
+			rules[i].AddNetworks(addressesOf(s, name)...)
 		}
 	}
 	var servers []netip.Addr
@@ -50,7 +50,7 @@ func RulesOf(s *registry.Snapshot, spec client.Spec) []string {
 	return firewall.Texts(append(rules, checks...))
 }
 
-func addressesOf(s *registry.Snapshot, vm string) []netip.Addr {
+func addressesOf(s *registry.Snapshot, vm string) []netip.Prefix {
 	if v, exists := s.VM(vm); exists && !v.Deleted {
 		return vmspec.SenderAddresses(v.Spec)
 	}

@@ -22,7 +22,7 @@ func TestRulesOf(t *testing.T) {
 	}
 	s.Alive = map[string]registry.Alive{"a": {Sources: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}}
 	const from = ",from=10.0.0.1/32"
-	if got := RulesOf(s, db); !slices.Equal(got, []string{own, ping + from, "tcp:5432" + from, "tcp:53" + from, "udp:53" + from}) {
+	if got := RulesOf(s, db); !slices.Equal(got, []string{own, ping + from, "connect:5432" + from, "tcp:53" + from, "udp:53" + from}) {
 		t.Errorf("got %q", got)
 	}
 	if db.Allow = nil; RulesOf(s, db) != nil {

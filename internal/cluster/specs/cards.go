@@ -77,7 +77,7 @@ func RenewCards(v *client.VM) {
 		if c.Network().Announces() == nic.OwnAddresses {
 			c = c.On(nic.None{})
 		}
-		c = c.WithPrivateAddress(netip.Addr{})
+		c = c.WithPrivateAddress(netip.Addr{}).WithRoutedTap("")
 		c.MAC = [6]byte{}
 		if len(cards) == 1 && c.Kind() == nic.KindNone { // without an option this would mean no card
 			c.MAC = id

@@ -20,9 +20,10 @@ import (
 // privateRelease is the first that knows private cards.
 const privateRelease release.Number = 11
 
-// SettleCards gives a private card its address if it has none, and then is CheckCards.
+// SettleCards is AssignPrivate, AssignTap and CheckCards, for a VM that does not run yet.
 func SettleCards(s *registry.Snapshot, v *client.VM) error {
 	AssignPrivate(s, v)
+	AssignTap(s, v)
 	return CheckCards(s, *v)
 }
 
@@ -39,9 +40,10 @@ func AssignPrivate(s *registry.Snapshot, v *client.VM) {
 
 // privateAddress is zero if all are taken.
 func privateAddress(s *registry.Snapshot, vm string) netip.Addr {
-	taken := map[netip.Addr]bool{}
+	taken, prefixes := map[netip.Addr]bool{}, []netip.Prefix{}
 	for _, other := range s.VMs {
 		card, _ := vmspec.Route(other.Spec)
+		prefixes = append(prefixes, card.Prefixes...)
 		for _, ip := range card.Addresses {
 			if card.Private && other.Name == vm {
 				return ip
@@ -50,7 +52,8 @@ func privateAddress(s *registry.Snapshot, vm string) netip.Addr {
 		}
 	}
 	for ip := range route.PoolFor(vm) {
-		if !taken[ip] && !slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return hasAddress(h, ip) }) {
+		only := netip.PrefixFrom(ip, ip.BitLen())
+		if !taken[ip] && !slices.ContainsFunc(prefixes, only.Overlaps) && !slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return hasAddress(h, only) }) {
 			return ip
 		}
 	}
@@ -73,6 +76,9 @@ func CheckJoiningRelease(s *registry.Snapshot, machine string, n release.Number)
 	for _, v := range s.VMs {
 		if n < privateRelease && HasCard(v.Spec, nic.KindPrivate) {
 			return api.Failf(http.StatusConflict, "the VM %s has a private card, which release %v does not know: install release %v on %s first", v.Name, n, privateRelease, machine)
+		}
+		if card, _ := vmspec.Route(v.Spec); n < severalRelease && needsSeveralRelease(card) {
+			return api.Failf(http.StatusConflict, "the VM %s has a routed card that release %v can't read: install release %v on %s first", v.Name, n, severalRelease, machine)
 		}
 		if n < firewallRelease && len(v.Spec.Allow) > 0 {
 			return api.Failf(http.StatusConflict, "the VM %s has --allow, which release %v would ignore: install release %v on %s first", v.Name, n, firewallRelease, machine)

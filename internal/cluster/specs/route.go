@@ -7,8 +7,10 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
@@ -16,32 +18,111 @@ import (
 	"tandem/internal/host/route"
 )
 
-// CheckRoute refuses a routed card whose address is taken.
+// severalRelease is the first whose routed cards have several addresses, and change while the VM runs.
+const severalRelease release.Number = 11
+
+// CheckRoute refuses a routed card whose addresses or tap are taken.
 func CheckRoute(s *registry.Snapshot, v client.VM) error {
-	card, _ := vmspec.Route(v.Spec)
+	card, routed := vmspec.Route(v.Spec)
+	if !routed {
+		return nil
+	}
 	if err := checkPrivate(s, card); err != nil {
 		return err
 	}
-	for _, address := range card.Addresses {
-		if at := slices.IndexFunc(s.Nodes, func(h client.Node) bool { return hasAddress(h, address) }); at >= 0 {
-			return api.Failf(http.StatusConflict, "%v is the address of the machine %s: give the VM an address of its own", address, s.Nodes[at].Name)
+	if old := s.Before(severalRelease); len(old) > 0 && needsSeveralRelease(card) {
+		return api.Failf(http.StatusConflict, "a routed card with several addresses, a prefix or tap= needs release %v on every machine: upgrade %s first", severalRelease, strings.Join(old, " and "))
+	}
+	ranges := card.Ranges()
+	for _, r := range ranges {
+		if at := slices.IndexFunc(s.Nodes, func(h client.Node) bool { return hasAddress(h, r) }); at >= 0 {
+			return api.Failf(http.StatusConflict, "%s the address of the machine %s: give the VM an address of its own", route.IsOrContains(r), s.Nodes[at].Name)
 		}
-		for _, other := range s.VMs {
-			switch theirs, _ := vmspec.Route(other.Spec); {
-			case other.Name == v.Name || !theirs.Has(address):
-			case other.Deleted:
-				return api.Failf(http.StatusConflict, "the VM %s has the address %v until its deletion has ended: try again then", other.Name, address)
-			default:
-				return api.Failf(http.StatusConflict, "the VM %s has the address %v: choose another, or take it from that VM with tandem set %[1]s --network", other.Name, address)
+	}
+	for _, other := range s.VMs {
+		if theirs, routed := vmspec.Route(other.Spec); routed && other.Name != v.Name {
+			if err := checkApart(card, ranges, other, theirs); err != nil {
+				return err
 			}
 		}
 	}
 	return nil
 }
 
-func hasAddress(h client.Node, address netip.Addr) bool {
+func checkApart(card route.Config, ranges []netip.Prefix, other client.VM, theirs route.Config) error {
+	for _, r := range theirs.Ranges() {
+		what := "prefix " + r.String()
+		if r.IsSingleIP() {
+			what = "address " + r.Addr().String()
+		}
+		switch {
+		case !slices.ContainsFunc(ranges, r.Overlaps):
+		case other.Deleted:
+			return api.Failf(http.StatusConflict, "the VM %s has the %s until its deletion has ended: try again then", other.Name, what)
+		default:
+			return api.Failf(http.StatusConflict, "the VM %s has the %s: choose another, or take it from that VM with tandem set %[1]s --network", other.Name, what)
+		}
+	}
+	if card.Tap+theirs.Tap != "" && card.Device() == theirs.Device() {
+		return api.Failf(http.StatusConflict, "the VM %s has the tap device %s: shut that VM down, and give it its --network again without tap=", other.Name, theirs.Device())
+	}
+	return nil
+}
+
+func needsSeveralRelease(card route.Config) bool { return card.HasSeveral() || card.Tap != "" }
+
+func hasAddress(h client.Node, r netip.Prefix) bool {
 	own, _ := netip.ParseAddr(h.Address)
-	return own.Unmap() == address || slices.ContainsFunc(h.Links, func(link netip.AddrPort) bool { return link.Addr().Unmap() == address })
+	return r.Contains(own.Unmap()) || slices.ContainsFunc(h.Links, func(link netip.AddrPort) bool { return r.Contains(link.Addr().Unmap()) })
+}
+
+// A routed card's tap is named after the card's addresses. The copies of a VM keep their taps when those change, so the card then
+// stores the old name. A card that later gets the old addresses needs a name of its own.
+
+// KeepTap gives the changed routed card of a VM that runs the tap that its copies have.
+func KeepTap(s *registry.Snapshot, v *client.VM, was client.Spec) error {
+	before, _ := vmspec.Route(was)
+	if now, _ := vmspec.Route(v.Spec); now.String() == before.String() {
+		return nil
+	}
+	if old := s.Before(severalRelease); len(old) > 0 {
+		return api.Failf(http.StatusConflict, "a routed card changes while its VM runs only with release %v on every machine: upgrade %s first, or run tandem shutdown", severalRelease, strings.Join(old, " and "))
+	}
+	if host := s.CopyBefore(v.Name, severalRelease); host != "" {
+		return api.Failf(http.StatusConflict, "the copy of %s on %s still runs a program that can't change its card: replace it with tandem migrate, or run tandem shutdown", v.Name, host)
+	}
+	setTap(v, before.Device())
+	return nil
+}
+
+// AssignTap gives the routed card of a VM that is off a tap that no other VM has kept.
+func AssignTap(s *registry.Snapshot, v *client.VM) {
+	card, routed := vmspec.Route(v.Spec)
+	if !routed {
+		return
+	}
+	kept := map[string]bool{}
+	for _, other := range s.VMs {
+		if theirs, _ := vmspec.Route(other.Spec); other.Name != v.Name && theirs.Tap != "" {
+			kept[theirs.Tap] = true
+		}
+	}
+	card.Tap = ""
+	name := card.Device()
+	for kept[name] {
+		name = route.TapName(v.Name + name)
+	}
+	setTap(v, name)
+}
+
+func setTap(v *client.VM, name string) {
+	list := slices.Clone(v.Spec.Networks())
+	for i, c := range vmspec.Cards(v.Spec) {
+		if next := c.WithRoutedTap(name).String(); next != c.String() {
+			list[i] = next
+			v.Spec.SetNetworks(list)
+		}
+	}
 }
 
 // UnplugRoute connects a VM's routed card to nothing. The card keeps its place and its MAC address, which the guest may know.

@@ -16,7 +16,8 @@ func Rules(s client.Spec) []firewall.Rule {
 	return rules
 }
 
-// CheckedPorts returns the rules that a VM's checks need, without their senders.
+// CheckedPorts returns the rules that a VM's checks need, without their senders. A firewall can't tell a server's daemon from the other
+// programs and the containers on that server, so no data may follow a connection unless a check sends some.
 func CheckedPorts(s client.Spec) (rules []firewall.Rule) {
 	add := func(service firewall.Service, port uint16) {
 		known := slices.ContainsFunc(rules, func(r firewall.Rule) bool { return r.Service == service && r.First == port })
@@ -24,10 +25,16 @@ func CheckedPorts(s client.Spec) (rules []firewall.Rule) {
 			rules = append(rules, firewall.Rule{Service: service, First: port, Last: port})
 		}
 	}
-	add(firewall.TCP, s.Service)
+	add(firewall.Connect, s.Service)
 	for _, c := range ServiceChecks(s) {
-		if add(firewall.TCP, c.Port); c.Protocol == DNS {
+		switch {
+		case c.Protocol == TCP && c.Send == "":
+			add(firewall.Connect, c.Port)
+		case c.Protocol == DNS:
+			add(firewall.TCP, c.Port)
 			add(firewall.UDP, c.Port)
+		default:
+			add(firewall.TCP, c.Port)
 		}
 	}
 	return rules
@@ -40,10 +47,10 @@ func checkAllow(s *client.Spec) error {
 
 // SenderAddresses returns the addresses that from= with a VM's name stands for. Those are the ones that the operator or the cluster has
 // chosen, and never those that a guest was only seen to use.
-func SenderAddresses(s client.Spec) []netip.Addr {
+func SenderAddresses(s client.Spec) []netip.Prefix {
 	cfg, _ := Route(s)
 	if ip, err := netip.ParseAddr(s.ServiceAddress); err == nil {
-		return append(cfg.Addresses, ip.WithZone("").Unmap())
+		return append(cfg.Ranges(), cfg.Range(ip.WithZone("").Unmap()))
 	}
-	return cfg.Addresses
+	return cfg.Ranges()
 }

@@ -4,6 +4,7 @@ package vmspec
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -11,6 +12,7 @@ import (
 	"strings"
 
 	"tandem/client"
+	"tandem/internal/host/nic"
 )
 
 // WithDefaults returns s with the default in every optional setting that is empty.
@@ -48,7 +50,7 @@ func Check(s client.Spec, in Commands) error {
 
 // Apply applies changed settings to s. off says whether the VM is off, which some changes require. The caller must check the result.
 func Apply(c client.Changes, s *client.Spec, off bool) error {
-	all := fields()
+	all, cards := fields(), Cards(*s)
 	for _, name := range slices.Sorted(maps.Keys(c)) {
 		i := slices.IndexFunc(all, func(t Setting) bool { return t.JSON == name && t.In&Set != 0 })
 		if i < 0 {
@@ -67,7 +69,11 @@ func Apply(c client.Changes, s *client.Spec, off bool) error {
 		}
 		f.Set(next.Elem())
 	}
-	return nil
+	if off || slices.EqualFunc(cards, Cards(*s), nic.Card.MayBecome) {
+		return nil
+	}
+	return errors.New("--network can be changed only while the VM is off, except for the addresses, mtu= and dns= of a routed card: " +
+		"repeat all else as tandem info shows it, or run tandem shutdown first")
 }
 
 // field returns the setting's field of s, and whether JSON omits the field when it is empty.

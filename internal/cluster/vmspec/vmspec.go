@@ -160,11 +160,11 @@ var Settings = []Setting{
 			"nbd://HOST:PORT/EXPORT on a tandem store (nbds:// for TLS); or block:DEVICE, a shared device with persistent reservations; " +
 			"append ',size=20G' to set this disk's --disk-size; may be repeated" + busHelp},
 	{Flag: "network", JSON: "network", More: "more_networks", In: anyVM | Set, Topic: Hardware, Reach: Harmless, Default: "user", ClusterDefault: "none", Recorded: true,
-		OnlyOff: true, Check: checkNetwork, NamesValue: true,
+		Check: checkNetwork, NamesValue: true,
 		Help:        "network connection: user, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none" + cardsHelp,
-		ClusterHelp: "network connection: route:ADDRESS[,ADDRESS][,mtu=BYTES][,dns=ADDRESS], route:private, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none" + cardsHelp},
+		ClusterHelp: "network connection: route:ADDRESS[,ADDRESS][,PREFIX/BITS][,mtu=BYTES][,dns=ADDRESS], route:private, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none" + cardsHelp},
 	{Flag: "allow", JSON: "allow", In: Replica | Create | Set, Topic: Hardware, Reach: Harmless, Check: checkAllow, NamesValue: true,
-		Help: "what may reach the guest besides answers: tcp:PORT[-PORT], udp:PORT[-PORT], icmp, ip:NUMBER or all, each with any number of " +
+		Help: "what may reach the guest besides answers: tcp:PORT[-PORT], udp:PORT[-PORT], connect:PORT, icmp, ip:NUMBER or all, each with any number of " +
 			",from=VM or ,from=ADDRESS[/BITS]; may be repeated; default: everything"},
 	{Flag: "guest-agent", JSON: "guest_agent", In: anyVM | Set, Topic: Hardware, Reach: Harmless, Default: "true", OnlyOff: true,
 		Help: "give QEMU's guest agent its port, and use it to freeze file systems for snapshots, to shut down, to set the clock and for tandem info"},

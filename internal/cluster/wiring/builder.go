@@ -50,6 +50,8 @@ type builder struct {
 	fallback action
 	labels   int
 	ended    bool // the next instruction can't be reached
+
+	refusedTo route.Device // the tap whose packets the program judges; zero for another device
 }
 
 // begin starts a program that returns fallback unless it decides otherwise.
@@ -136,13 +138,13 @@ func (b *builder) ifIn(s slot, p netip.Prefix, then func()) {
 	b.ifEqual(s, p.Addr().AsSlice(), p.Bits(), then)
 }
 
-// ifAmong tests whether a slot has one of some addresses.
-func (b *builder) ifAmong(s slot, list []netip.Addr, then func()) {
+// ifAmong tests whether a slot has an address in one of some prefixes.
+func (b *builder) ifAmong(s slot, list []netip.Prefix, then func()) {
 	const found = asm.R7
 	b.when(func(otherwise string) {
 		b.emit(asm.Mov.Imm(found, 0))
-		for _, ip := range list {
-			b.ifIn(s, only(ip), func() { b.emit(asm.Mov.Imm(found, 1)) })
+		for _, prefix := range list {
+			b.ifIn(s, prefix, func() { b.emit(asm.Mov.Imm(found, 1)) })
 		}
 		b.emit(asm.JEq.Imm(found, 0, otherwise))
 	}, then)
@@ -202,6 +204,17 @@ func (b *builder) tryDevice(d route.Device) {
 func (b *builder) redirect(d route.Device) {
 	b.emit(asm.Mov.Imm(asm.R1, int32(d.Index)), asm.Mov.Imm(asm.R2, 0), asm.FnRedirect.Call())
 	b.exit()
+}
+
+// refuse drops a guest's packet. One from a tap goes back there, so that the gateway counts it.
+func (b *builder) refuse() {
+	if b.refusedTo.Index != 0 {
+		mac := route.Mark{Way: route.Refused}.MAC()
+		b.store(sender, mac[:])
+		b.copyBytes(asm.FnSkbStoreBytes, len(mac), sender, len(mac))
+		b.redirect(b.refusedTo)
+	}
+	b.finish(actionDrop)
 }
 
 // receiveOn makes the frame arrive at a device, addressed to it.

@@ -28,6 +28,7 @@ type plan struct {
 type guest struct {
 	Card
 	ip       netip.Addr
+	net      netip.Prefix // the card's prefix that ip stands for, or ip alone
 	tap, lan route.Device // zero if there is none
 	onLink   bool
 	shared   bool   // every server is on that LAN, so ARP or neighbour discovery finds the guest wherever it runs
@@ -35,7 +36,7 @@ type guest struct {
 }
 
 func newGuest(network route.Network, c Card, ip netip.Addr) guest {
-	g := guest{Card: c, ip: ip, tap: network.Named(c.Device())}
+	g := guest{Card: c, ip: ip, net: c.Range(ip), tap: network.Named(c.Device())}
 	if c.Private {
 		return g
 	}
@@ -53,7 +54,7 @@ func newPlan(network route.Network, cards []Card, cluster Cluster) plan {
 	p := plan{network: network, door: network.Named(doorName), self: cluster.Self.Address(), refused: map[netip.Addr]error{}}
 	for _, c := range cards {
 		for _, ip := range c.Addresses {
-			if err := CheckAddress(network, ip); err != nil {
+			if err := checkRange(network, c.Range(ip)); err != nil {
 				p.refused[ip] = err
 				continue
 			}
@@ -97,13 +98,16 @@ func (g guest) sharesLAN(other guest) bool {
 
 // CheckAddress refuses an address that a server needs itself: the address of a router, the oldest address of a device, or the
 // first or last address of a subnet. A provider's agent may add the guest's address to a device, but never as its oldest.
-func CheckAddress(network route.Network, ip netip.Addr) error {
+func CheckAddress(network route.Network, ip netip.Addr) error { return checkRange(network, only(ip)) }
+
+func checkRange(network route.Network, wanted netip.Prefix) error {
+	ip := wanted.Addr()
 	for _, r := range network.Routes {
 		isSubnet := len(r.Hops) > 0 && !r.HasRouter() && r.To.Bits() > 0 && r.To.Bits() < 31
-		inSubnet := ip.Is4() && isSubnet && r.To.Contains(ip)
+		inSubnet := wanted.IsSingleIP() && ip.Is4() && isSubnet && r.To.Contains(ip)
 		switch {
-		case slices.ContainsFunc(r.Hops, func(h rtnl.Hop) bool { return h.Router == ip }):
-			return fmt.Errorf("%v is the address of this server's router: give the VM an unused one", ip)
+		case slices.ContainsFunc(r.Hops, func(h rtnl.Hop) bool { return wanted.Contains(h.Router) }):
+			return fmt.Errorf("%s the address of this server's router: give the VM an unused one", route.IsOrContains(wanted))
 		case inSubnet && (r.To.Addr() == ip || !r.To.Contains(ip.Next())):
 			return fmt.Errorf("%v is the first or the last address of the subnet %v: give the VM one between those", ip, r.To)
 		}
@@ -113,9 +117,9 @@ func CheckAddress(network route.Network, ip netip.Addr) error {
 		if ip.Is6() { // Linux lists the newest IPv6 address first
 			slices.Reverse(own)
 		}
-		if d.Ethernet && len(own) > 0 && own[0] == ip {
-			return fmt.Errorf("%v is this server's own address on %s: give the VM an unused one. If the address is meant for the VM, "+
-				"remove it from the server's network configuration, where cloud-init puts it on EC2; tandem doctor names the file", ip, d.Name)
+		if d.Ethernet && len(own) > 0 && wanted.Contains(own[0]) {
+			return fmt.Errorf("%s this server's own address on %s: give the VM an unused one. If the address is meant for the VM, "+
+				"remove it from the server's network configuration, where cloud-init puts it on EC2; tandem doctor names the file", route.IsOrContains(wanted), d.Name)
 		}
 	}
 	return nil
@@ -126,7 +130,7 @@ func (p plan) isUplink(device int) bool {
 }
 
 func (p plan) isGuest(ip netip.Addr) bool {
-	return slices.ContainsFunc(p.guests, func(g guest) bool { return g.ip == ip })
+	return slices.ContainsFunc(p.guests, func(g guest) bool { return g.net.Contains(ip) })
 }
 
 // own lists the addresses of one IP version that some devices have. An address that a guest also has belongs to the guest.
@@ -217,26 +221,26 @@ func (p plan) routes() (list []entry) {
 			continue
 		}
 		if g.tap.Up {
-			list = append(list, entry{place{g.ip, g.tap.Index, unix.RT_TABLE_MAIN, 1}, p.sourceFor(g)})
+			list = append(list, entry{place{g.net, g.tap.Index, unix.RT_TABLE_MAIN, 1}, p.sourceFor(g)})
 		}
 		if g.tap.Up && g.tap.Carrier && !g.Stuck {
-			list = append(list, entry{place: place{g.ip, g.tap.Index, Table, primaryMetric}})
+			list = append(list, entry{place: place{g.net, g.tap.Index, Table, primaryMetric}})
 		}
 		if g.Announced && p.door.Up {
-			list = append(list, entry{place: place{g.ip, p.door.Index, Table, entranceMetric}})
+			list = append(list, entry{place: place{g.net, p.door.Index, Table, entranceMetric}})
 		}
 	}
 	return list
 }
 
 // states returns the state of each address. Its arguments are the errors that concern all addresses, one device, and one address.
-func (p plan) states(common error, devices map[int]error, routes map[netip.Addr]error) map[netip.Addr]State {
+func (p plan) states(common error, devices map[int]error, routes map[netip.Prefix]error) map[netip.Addr]State {
 	all := map[netip.Addr]State{}
 	for ip, err := range p.refused {
 		all[ip] = State{Trouble: err}
 	}
 	for _, g := range p.guests {
-		all[g.ip] = State{Uplink: g.lan.Name, OnLink: g.onLink, Primary: g.tap.Carrier, Private: g.Private, Trouble: cmp.Or(common, g.trouble(), devices[g.lan.Index], devices[g.tap.Index], devices[p.door.Index], routes[g.ip])}
+		all[g.ip] = State{Uplink: g.lan.Name, OnLink: g.onLink, Primary: g.tap.Carrier, Private: g.Private, Trouble: cmp.Or(common, g.trouble(), devices[g.lan.Index], devices[g.tap.Index], devices[p.door.Index], routes[g.net])}
 	}
 	return all
 }

@@ -17,6 +17,7 @@ import (
 // fromPrivateTap is fromTap for a private card. What another guest could send through an uplink goes back to the replica, for its NAT.
 func (p plan) fromPrivateTap(g guest) asm.Instructions {
 	b := begin(actionDrop)
+	b.refusedTo = g.tap
 	b.ifFamily(ipv4, func() {
 		b.ifIn(source, only(g.ip), func() {
 			b.ifIn(destination, only(p.self), func() { b.finish(actionAccept) })
@@ -28,9 +29,10 @@ func (p plan) fromPrivateTap(g guest) asm.Instructions {
 					if e.device != 0 {
 						b.redirect(g.tap)
 					}
-					b.finish(actionDrop)
+					b.refuse()
 				})
 			}
+			b.refuse()
 		})
 	})
 	return b.end()
@@ -56,12 +58,12 @@ func (p plan) dropPrivate(b *builder, f family) {
 }
 
 // addresses returns the guests' IPv4 addresses.
-func (p plan) addresses() (private, public []netip.Addr) {
+func (p plan) addresses() (private, public []netip.Prefix) {
 	for _, g := range p.guestsOf(ipv4) {
 		if g.Private {
-			private = append(private, g.ip)
+			private = append(private, g.net)
 		} else {
-			public = append(public, g.ip)
+			public = append(public, g.net)
 		}
 	}
 	return private, public
@@ -71,7 +73,7 @@ func (p plan) addresses() (private, public []netip.Addr) {
 func (p plan) privateRoutes(g guest) (list []entry) {
 	for i, d := range []route.Device{g.tap, p.door} {
 		if d.Up {
-			list = append(list, entry{place{g.ip, d.Index, unix.RT_TABLE_MAIN, 1 + i}, p.self})
+			list = append(list, entry{place{g.net, d.Index, unix.RT_TABLE_MAIN, 1 + i}, p.self})
 		}
 	}
 	return list

@@ -84,7 +84,7 @@ func (p plan) fromUplink(d route.Device) asm.Instructions {
 				p.dropPrivate(b, f)
 				for _, g := range p.publicOf(f) {
 					if f != arp {
-						b.ifIn(destination, only(g.ip), func() {
+						b.ifIn(destination, g.net, func() {
 							b.untag()
 							b.tryDevice(g.tap)
 							b.redirect(p.door)
@@ -110,35 +110,62 @@ func (p plan) fromUplink(d route.Device) asm.Instructions {
 // fromTap sends what a replica has written. A replica is not trusted, so this checks the source address again.
 func (p plan) fromTap(tap route.Device) asm.Instructions {
 	b := begin(actionDrop)
+	b.refusedTo = tap
 	for _, f := range []family{ipv4, ipv6, arp} {
-		guests := p.guestsOf(f)
-		at := slices.IndexFunc(guests, func(g guest) bool { return g.tap.Index == tap.Index })
-		if at < 0 {
+		guests := slices.DeleteFunc(p.guestsOf(f), func(g guest) bool { return g.tap.Index != tap.Index })
+		if len(guests) == 0 {
 			continue
 		}
-		g := guests[at]
-		if g.Private {
-			return p.fromPrivateTap(g)
+		if guests[0].Private {
+			return p.fromPrivateTap(guests[0])
 		}
 		b.ifFamily(f, func() {
-			b.ifIn(source, only(g.ip), func() {
-				if f != ipv4 { // the gateway speaks to the LAN for the guest
-					b.ifFrom(g.lan.MAC[:], func() { b.ifDiscovery(f, func() { b.redirect(g.lan) }) })
-				}
-				if f != arp {
-					p.stay(b, f, false)
-					p.cross(b, f, g)
-					b.ifWay(route.Through, func() { b.tryDevice(p.door) })
-					b.ifWay(route.Everywhere, func() { b.copyTo(p.door) })
-					b.leave(p.exits(g.ip))
-				}
-			})
+			for _, alike := range p.byWayOut(guests) {
+				b.ifAmong(source, rangesOf(alike), func() { p.send(b, f, alike[0]) })
+			}
 			if f != arp {
-				b.ifWay(route.Returned, func() { b.ifIn(destination, only(g.ip), func() { b.redirect(p.door) }) })
+				b.ifWay(route.Returned, func() { b.ifAmong(destination, rangesOf(guests), func() { b.redirect(p.door) }) })
 			}
 		})
 	}
 	return b.end()
+}
+
+// send decides where a packet from a guest's tap goes.
+func (p plan) send(b *builder, f family, g guest) {
+	if f != ipv4 { // the gateway speaks to the LAN for the guest
+		b.ifFrom(g.lan.MAC[:], func() { b.ifDiscovery(f, func() { b.redirect(g.lan) }) })
+	}
+	if f != arp {
+		p.stay(b, f, false)
+		p.cross(b, f, g)
+		b.ifWay(route.Through, func() { b.tryDevice(p.door) })
+		b.ifWay(route.Everywhere, func() { b.copyTo(p.door) })
+		b.leave(p.exits(g.ip))
+	}
+}
+
+// byWayOut groups the addresses whose packets take the same ways, so that those share their code.
+func (p plan) byWayOut(guests []guest) (groups [][]guest) {
+	var routes [][]exit // of each group
+	for _, g := range guests {
+		exits, at := p.exits(g.ip), 0
+		for at < len(groups) && (groups[at][0].lan.Index != g.lan.Index || groups[at][0].shared != g.shared || !slices.Equal(routes[at], exits)) {
+			at++
+		}
+		if at == len(groups) {
+			groups, routes = append(groups, nil), append(routes, exits)
+		}
+		groups[at] = append(groups[at], g)
+	}
+	return groups
+}
+
+func rangesOf(guests []guest) (list []netip.Prefix) {
+	for _, g := range guests {
+		list = append(list, g.net)
+	}
+	return list
 }
 
 // fromDoor delivers what the daemon has received from another server: packets for a primary here, and packets of a guest
@@ -165,7 +192,7 @@ func (p plan) fromDoor() asm.Instructions {
 func (p plan) deliver(b *builder, f family) {
 	for _, g := range p.guestsOf(f) {
 		if g.tap.Index != 0 {
-			b.ifIn(destination, only(g.ip), func() { b.tryDevice(g.tap) })
+			b.ifIn(destination, g.net, func() { b.tryDevice(g.tap) })
 		}
 	}
 }
@@ -182,7 +209,7 @@ func (p plan) stay(b *builder, f family, fromDoor bool) {
 		})
 	}
 	for _, ip := range p.own(p.network.Devices, f.is4) {
-		b.ifIn(destination, only(ip), func() { b.finish(actionDrop) })
+		b.ifIn(destination, only(ip), b.refuse)
 	}
 	p.deliver(b, f)
 }
@@ -192,25 +219,15 @@ func (p plan) stay(b *builder, f family, fromDoor bool) {
 func (p plan) cross(b *builder, f family, from guest) {
 	for _, g := range p.guestsOf(f) {
 		if !from.sharesLAN(g) {
-			b.ifIn(destination, only(g.ip), func() { b.redirect(p.door) })
+			b.ifIn(destination, g.net, func() { b.redirect(p.door) })
 		}
 	}
 }
 
-// leaveBySource sends the packet of any guest by that guest's routes. Guests with the same routes share their code.
+// leaveBySource sends the packet of any guest by that guest's routes.
 func (p plan) leaveBySource(b *builder, f family) {
-	var routes [][]exit
-	sources := map[int][]netip.Addr{}
-	for _, g := range p.publicOf(f) {
-		exits := p.exits(g.ip)
-		at := slices.IndexFunc(routes, func(other []exit) bool { return slices.Equal(other, exits) })
-		if at < 0 {
-			at, routes = len(routes), append(routes, exits)
-		}
-		sources[at] = append(sources[at], g.ip)
-	}
-	for at, exits := range routes {
-		b.ifAmong(source, sources[at], func() { b.leave(exits) })
+	for _, alike := range p.byWayOut(p.publicOf(f)) {
+		b.ifAmong(source, rangesOf(alike), func() { b.leave(p.exits(alike[0].ip)) })
 	}
 }
 
@@ -221,8 +238,8 @@ func (b *builder) leave(exits []exit) {
 			if e.device != 0 {
 				b.toNextHop(e.device, e.router)
 			}
-			b.finish(actionDrop)
+			b.refuse()
 		})
 	}
-	b.finish(actionDrop)
+	b.refuse()
 }

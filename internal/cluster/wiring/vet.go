@@ -4,6 +4,7 @@ package wiring
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -37,7 +38,7 @@ func Vet(c route.Config, machines []netip.Addr) (o Opinion) {
 	}
 	for _, ip := range c.Addresses {
 		g := newGuest(network, Card{Config: c}, ip)
-		switch refusal, trouble := CheckAddress(network, ip), g.trouble(); {
+		switch refusal, trouble := cmp.Or(checkRange(network, g.net), checkPrefix(network, g.net)), g.trouble(); {
 		case refusal != nil:
 			o.Refusal = refusal.Error()
 		case route.IsOwn(ip):
@@ -53,6 +54,16 @@ func Vet(c route.Config, machines []netip.Addr) (o Opinion) {
 		}
 	}
 	return o
+}
+
+// checkPrefix refuses a prefix that is part of a LAN. Nobody answers ARP or neighbour discovery for its addresses, and other machines may have some.
+func checkPrefix(network route.Network, prefix netip.Prefix) error {
+	for _, d := range network.Devices {
+		if at := slices.IndexFunc(d.Subnets, prefix.Overlaps); at >= 0 && !prefix.IsSingleIP() {
+			return fmt.Errorf("%v overlaps the subnet %v of %s: give single addresses of that subnet, or a prefix that a router leads to the servers", prefix, d.Subnets[at].Masked(), d.Name)
+		}
+	}
+	return nil
 }
 
 // strangerAt asks the LAN who has an address, and returns the MAC address of a foreign machine that answers, or nil. Routers and

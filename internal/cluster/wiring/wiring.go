@@ -14,6 +14,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"reflect"
@@ -277,29 +278,29 @@ type entry struct {
 
 // place is what the kernel tells our routes apart by.
 type place struct {
-	to                    netip.Addr
+	to                    netip.Prefix
 	device, table, metric int
 }
 
 func (e entry) route() *netlink.Route {
-	return &netlink.Route{Dst: rtnl.Host(e.to), Src: e.source.AsSlice(), LinkIndex: e.device, Table: e.table, Priority: e.metric,
+	return &netlink.Route{Dst: &net.IPNet{IP: e.to.Addr().AsSlice(), Mask: net.CIDRMask(e.to.Bits(), e.to.Addr().BitLen())}, Src: e.source.AsSlice(), LinkIndex: e.device, Table: e.table, Priority: e.metric,
 		Protocol: rtnl.ProtocolGuests, Scope: netlink.SCOPE_LINK}
 }
 
 // keepRoutes adds the routes that are missing before it removes any, so that no address is withdrawn in between.
-func keepRoutes(p plan) map[netip.Addr]error {
+func keepRoutes(p plan) map[netip.Prefix]error {
 	var have []entry
 	for _, r := range p.network.Own {
 		if r.Protocol == rtnl.ProtocolGuests {
-			have = append(have, entry{place{r.To.Addr(), p.network.LiveHop(r).Device, r.Table, r.Metric}, r.Source})
+			have = append(have, entry{place{r.To, p.network.LiveHop(r).Device, r.Table, r.Metric}, r.Source})
 		}
 	}
-	wanted, errs := p.routes(), map[netip.Addr]error{}
+	wanted, errs := p.routes(), map[netip.Prefix]error{}
 	for _, e := range wanted {
 		if slices.Contains(have, e) {
 			continue
 		}
-		if e.to.Is6() { // the server may have IPv6 turned off for new devices; adding the route reports an error
+		if e.to.Addr().Is6() { // the server may have IPv6 turned off for new devices; adding the route reports an error
 			_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+p.network.Device(e.device).Name+"/disable_ipv6", []byte("0"), 0)
 		}
 		if route.Servers.Contains(e.source) { // adding the route reports an error

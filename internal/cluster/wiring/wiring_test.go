@@ -81,10 +81,15 @@ func (s *site) next(f *os.File) (p route.Packet, to vswitch.MAC) {
 		if err != nil {
 			s.Fatal(err)
 		}
-		if p, ok := route.ParsePacket(b[tap.HeaderLen:n]); ok && p.To.Is4() {
+		if p, ok := route.ParsePacket(b[tap.HeaderLen:n]); ok && p.To.Is4() && !isRefused(b) {
 			return p, vswitch.MAC(b[tap.HeaderLen:])
 		}
 	}
+}
+
+// isRefused reports whether a frame has come back to its tap only to be counted.
+func isRefused(frame []byte) bool {
+	return vswitch.MAC(frame[tap.HeaderLen+6:]) == route.Mark{Way: route.Refused}.MAC()
 }
 
 func (s *site) write(f *os.File, frames ...[]byte) {
@@ -312,5 +317,60 @@ func TestDetourIsNoUplink(t *testing.T) {
 	route.Beacon(private, "eth1")
 	if p, _ := s.next(s.private); p.From == guestIP {
 		t.Error("the guest reaches the cable between the servers")
+	}
+}
+
+// A card's further address and its prefix pass in both directions and are announced, until the card loses them.
+func TestSeveralAddresses(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	s := newSite(t)
+	s.keep(s.card)
+	several, err := route.Parse("192.0.2.50,192.0.2.60,203.0.113.8/29,tap=" + s.card.Device())
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.keep(Card{Config: several})
+	if table := s.ip("route show table 7372"); !strings.Contains(table, "203.0.113.8/29") || !strings.Contains(table, "192.0.2.60") || strings.Contains(table, "203.0.113.9") {
+		t.Errorf("a routing daemon sees %s", table)
+	}
+	gateway, inPrefix, outside := route.GatewayMAC, netip.MustParseAddr("203.0.113.14"), netip.MustParseAddr("203.0.113.16")
+	for _, ip := range []netip.Addr{guestIP, several.Addresses[1], inPrefix} {
+		s.write(s.uplink, ping(serverMAC, routerMAC, clientIP, outside), ping(serverMAC, routerMAC, clientIP, ip))
+		s.write(s.guest, ping(gateway, gateway, outside, clientIP), ping(gateway, gateway, ip, clientIP))
+		in, _ := s.next(s.guest)
+		if out, _ := s.next(s.uplink); in.To != ip || out.From != ip {
+			t.Errorf("for %v, the tap gets %+v and the uplink %+v", ip, in, out)
+		}
+	}
+	s.keep(s.card)
+	s.write(s.guest, ping(gateway, gateway, inPrefix, clientIP), ping(gateway, gateway, guestIP, clientIP))
+	if p, _ := s.next(s.uplink); p.From != guestIP || strings.Contains(s.ip("route show table all"), "203.0.113.8") {
+		t.Errorf("the card still has its prefix: the uplink sends %+v", p)
+	}
+	for prefix, says := range map[string]string{"192.0.2.64/29": "overlaps the subnet", "192.0.2.248/29": "router", "172.17.0.0/30": "own address"} {
+		if card, _ := route.Parse(prefix); !strings.Contains(Vet(card, nil).Refusal, says) {
+			t.Errorf("%s: the opinion is %+v", prefix, Vet(card, nil))
+		}
+	}
+}
+
+// A packet for a closed network goes back to the tap with the mark by which the gateway counts it.
+func TestRefusedGoesBack(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	s := newSite(t)
+	s.keep(s.card)
+	for _, closed := range []string{"172.17.0.2", "172.17.0.1"} {
+		sent := ping(route.GatewayMAC, route.GatewayMAC, guestIP, netip.MustParseAddr(closed))
+		s.write(s.guest, sent)
+		_ = s.guest.SetReadDeadline(time.Now().Add(time.Minute))
+		for b := make([]byte, MaxFrame); !isRefused(b); {
+			if _, err := s.guest.Read(b); err != nil {
+				t.Fatalf("the packet for %s does not come back: %v", closed, err)
+			}
+		}
 	}
 }

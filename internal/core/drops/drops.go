@@ -21,6 +21,8 @@ const (
 	ForeignSource Reason = "foreign-source"
 	Metadata      Reason = "metadata"
 	Unroutable    Reason = "unroutable"
+	ClosedNetwork Reason = "closed-network"
+	TooBig        Reason = "too-big"
 )
 
 // Explanation says what was dropped, and how to change that if it can be changed.
@@ -31,7 +33,9 @@ func (r Reason) Explanation() string {
 		Malformed:     "sent to the guest with a damaged or incomplete header",
 		ForeignSource: "sent by the guest from an address that its routed card does not have; let the guest masquerade them",
 		Metadata:      "sent by the guest to a cloud's metadata service",
-		Unroutable:    "sent by the guest to a link-local or broadcast address, which a routed card does not reach",
+		Unroutable:    "sent by the guest to a link-local or broadcast address, or to one of its own that it has not configured",
+		ClosedNetwork: "sent by the guest to a network that is behind none of its server's uplinks, such as Docker's or a VPN",
+		TooBig:        "sent by the guest with more bytes than its card's MTU; the guest was told the MTU",
 	}[r]
 }
 

@@ -3,6 +3,7 @@
 package firewall
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -282,5 +283,26 @@ func BenchmarkRequest(b *testing.B) {
 		f.Admits(0, request, 0, &f.dropped)
 		f.Sent(0, answer, 0)
 		f.Changes()
+	}
+}
+
+// A connect rule lets a client find out that a port is open, and admits none of its data, whatever the guest has answered.
+func TestConnectAdmitsNoData(t *testing.T) {
+	for _, v := range families {
+		for _, port := range []uint16{5432, 50000} {
+			b := newBench(t, fmt.Sprintf("connect:%d,from=%s", port, v.client))
+			b.gets("the handshake", v.in(tcp, ports(40000, port, syn, "")), true)
+			b.sends(v.out(tcp, ports(port, 40000, syn|ack, "")))
+			b.gets("its end", v.in(tcp, ports(40000, port, ack, "")), true)
+			b.sends(v.out(tcp, ports(port, 40000, ack, "a banner")))
+			b.gets("a query", v.in(tcp, ports(40000, port, ack, "SELECT")), false)
+			b.gets("data with the handshake", v.in(tcp, ports(40001, port, syn, "SELECT")), false)
+			split := v.in(tcp, ports(40000, port, ack, ""))
+			if split[14+6] = 0x20; v == v6 {
+				split = v.in(fragment, append([]byte{tcp, 3: 1, 7: 0}, ports(40000, port, ack, "")...))
+			}
+			b.gets("a header whose data follows in a fragment", split, false)
+			b.gets("the close", v.in(tcp, ports(40000, port, fin|ack, "")), true)
+		}
 	}
 }

@@ -53,15 +53,16 @@ func (k kind) hasFlow() bool { return k >= ordinary }
 // packet is what the firewall reads of a frame.
 type packet struct {
 	drops.Packet
-	kind    kind
-	flags   byte   // of TCP
-	hasData bool   // of TCP
-	quote   []byte // of a failure
+	kind     kind
+	flags    byte   // of TCP
+	hasData  bool   // of TCP
+	extended bool   // it is a first fragment, or has IPv6 extension headers
+	quote    []byte // of a failure
 }
 
 // reversed returns the addresses of the packet that would answer p.
 func (p packet) reversed() packet {
-	p.From, p.To = p.To, p.From
+	p.From, p.To, p.hasData, p.extended = p.To, p.From, false, false
 	switch p.kind {
 	case echoRequest:
 		p.kind = echoReply
@@ -91,9 +92,11 @@ func parseIP(b []byte) (p packet) {
 	case len(b) >= 20 && b[0]>>4 == 4 && b[0]&15 >= 5:
 		from, to, p.Protocol = netip.AddrFrom4([4]byte(b[12:])), netip.AddrFrom4([4]byte(b[16:])), b[9]
 		start, end, offset = int(b[0]&15)*4, int(be.Uint16(b[2:])), int(be.Uint16(b[6:])&0x1fff)
+		p.extended = b[6]&0x20 != 0
 	case len(b) >= 40 && b[0]>>4 == 6:
 		from, to = netip.AddrFrom16([16]byte(b[8:])), netip.AddrFrom16([16]byte(b[24:]))
 		p.Protocol, start, offset = skipExtensions(b)
+		p.extended = start > 40
 		end, onLink = 40+int(be.Uint16(b[4:])), b[7] == 255 || from.IsLinkLocalUnicast()
 	default:
 		return p
@@ -138,7 +141,7 @@ func (p *packet) readPorts(b []byte, length int) {
 		p.setPorts(be.Uint16(b), be.Uint16(b[2:]))
 	}
 	if p.Protocol == tcp && len(b) >= 14 {
-		p.flags, p.hasData = b[13], length > int(b[12]>>4)*4
+		p.flags, p.hasData = b[13], max(length, len(b)) > int(b[12]>>4)*4
 	}
 }
 

@@ -18,6 +18,7 @@ type Service string
 // The services.
 const (
 	TCP      Service = "tcp"
+	Connect  Service = "connect" // TCP without data, which shows only whether a port is open
 	UDP      Service = "udp"
 	Ping     Service = "icmp"
 	Protocol Service = "ip" // an IP protocol, by its number
@@ -54,7 +55,7 @@ func parseRule(text string) (r Rule, err error) {
 	fields := strings.Split(text, ",")
 	service, numbers, hasNumbers := strings.Cut(strings.TrimSpace(fields[0]), ":")
 	switch r.Service = Service(strings.ToLower(service)); {
-	case r.Service == TCP, r.Service == UDP:
+	case r.Service == TCP, r.Service == Connect, r.Service == UDP:
 		err = r.readRange(numbers, 16, "give a port from 1 to 65535 or a range of them, such as tcp:443 or udp:60000-60010, and repeat --allow for more")
 	case r.Service == Protocol:
 		err = r.readRange(numbers, 8, "give the number of an IP protocol from 1 to 255, such as ip:50 for ESP")
@@ -107,8 +108,15 @@ func (r *Rule) readSender(option string) error {
 // AddSenders adds single addresses to From.
 func (r *Rule) AddSenders(list ...netip.Addr) {
 	for _, ip := range list {
-		if only := netip.PrefixFrom(ip, ip.BitLen()); !slices.Contains(r.From, only) {
-			r.From = append(r.From, only)
+		r.AddNetworks(netip.PrefixFrom(ip, ip.BitLen()))
+	}
+}
+
+// AddNetworks adds prefixes to From.
+func (r *Rule) AddNetworks(list ...netip.Prefix) {
+	for _, prefix := range list {
+		if !slices.Contains(r.From, prefix) {
+			r.From = append(r.From, prefix)
 		}
 	}
 }
@@ -140,7 +148,20 @@ func Texts(rules []Rule) (texts []string) {
 // matches reports whether the rule admits a packet for the guest.
 func (r Rule) matches(p packet) bool {
 	within := func(n uint16) bool { return r.First <= n && n <= r.Last }
-	named := r.Service == All || r.Service == Ping && p.kind == echoRequest || r.Service == Protocol && within(uint16(p.Protocol)) ||
-		(r.Service == TCP && p.Protocol == tcp || r.Service == UDP && p.Protocol == udp) && within(p.To.Port())
+	var named bool
+	switch r.Service {
+	case All:
+		named = true
+	case Ping:
+		named = p.kind == echoRequest
+	case Protocol:
+		named = within(uint16(p.Protocol))
+	case TCP:
+		named = p.Protocol == tcp && within(p.To.Port())
+	case Connect:
+		named = p.Protocol == tcp && within(p.To.Port()) && !p.hasData && !p.extended
+	case UDP:
+		named = p.Protocol == udp && within(p.To.Port())
+	}
 	return named && (len(r.From)+len(r.VMs) == 0 || slices.ContainsFunc(r.From, func(n netip.Prefix) bool { return n.Contains(p.From.Addr()) }))
 }

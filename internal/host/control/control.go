@@ -117,6 +117,7 @@ type Status struct {
 	Rehearsal *Rehearsal    `json:"rehearsal,omitempty"` // of a copy that was started with --rehearse
 	Arrivals  []Arrival     `json:"arrivals,omitempty"`  // of a primary's routed cards
 
+	Route    string           `json:"route,omitempty"` // the settings of the routed card
 	Firewall Firewall         `json:"firewall,omitzero"`
 	Dropped  []client.Dropped `json:"dropped,omitempty"`
 

@@ -108,7 +108,7 @@ func (c Card) conflict(other Card) error {
 	_, alsoRouted := other.Route()
 	switch {
 	case routed && alsoRouted:
-		return errors.New("only one card can be routed, because it has the guest's default route: connect the others to a bridge, or give one card both addresses")
+		return errors.New("only one card can be routed, because it has the guest's default route: connect the others to a bridge, or give one card all addresses")
 	case c.MAC != vswitch.MAC{} && c.MAC == other.MAC:
 		return fmt.Errorf("two cards have the MAC address %v: give each card its own", c.MAC)
 	case isTap && a.Name == b.Name:
@@ -175,6 +175,23 @@ func (c Card) WithPrivateAddress(ip netip.Addr) Card {
 		return c.On(r.At(ip))
 	}
 	return c
+}
+
+// WithRoutedTap returns a routed card with the name of its tap, as Routed.OnTap does. It leaves other cards as they are.
+func (c Card) WithRoutedTap(name string) Card {
+	if r, routed := c.network.(Routed); routed {
+		return c.On(r.OnTap(name))
+	}
+	return c
+}
+
+// MayBecome reports whether a card can change into another while its VM runs. Only the settings of a routed card's gateway can.
+func (c Card) MayBecome(next Card) bool {
+	was, routed := c.Route()
+	if now, staysRouted := next.Route(); routed && staysRouted && was.Private == now.Private {
+		next = next.On(c.network)
+	}
+	return c.String() == next.String()
 }
 
 // Switch returns the address of the card's switch, if it has one.

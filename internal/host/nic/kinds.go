@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"tandem/client"
@@ -152,6 +153,16 @@ func (r Routed) At(ip netip.Addr) Routed {
 		if strings.Contains(part, "=") {
 			parts = append(parts, part)
 		}
+	}
+	r.text = strings.Join(parts, ",")
+	return r
+}
+
+// OnTap returns the same network with the name of its tap. An empty name is left to follow from the addresses.
+func (r Routed) OnTap(name string) Routed {
+	parts := slices.DeleteFunc(strings.Split(r.text, ","), func(part string) bool { return strings.HasPrefix(part, "tap=") })
+	if r.Config.Tap = ""; name != "" && name != r.Config.Device() {
+		parts, r.Config.Tap = append(parts, "tap="+name), name
 	}
 	r.text = strings.Join(parts, ",")
 	return r

@@ -93,6 +93,7 @@ func (c *running) rehearse(ctx context.Context) {
 		go arbiter.repeat(ctx, func() bool { return true }, a.Rehearse)
 	}
 	c.control.OnArrivals(c.arrivals)
+	c.control.OnRoute(c.site)
 	c.control.OnRehearsal(func(addresses []control.CardAddress) *control.Rehearsal {
 		r := &control.Rehearsal{Disk: disk.report(), Arbiter: arbiter.report(), RoutedMTU: c.site.RoutedMTU()}
 		for _, t := range c.site.TestedTaps() {

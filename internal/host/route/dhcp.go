@@ -14,15 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The gateway tells the guest its addresses. They never change, so it keeps no leases.
+// The gateway tells the guest its addresses. The card has them, so the gateway keeps no leases.
 const (
 	leaseTime = 24 * time.Hour
+	// renewTime is how soon the guest learns of a change of its card.
+	renewTime = 5 * time.Minute
 	// routerTime is the longest that a router may advertise (RFC 4861 §6.2.1).
 	routerTime     = 9000 * time.Second
 	advertiseEvery = 10 * time.Minute
 )
 
-// own returns the guest's address of one family.
+// own returns the guest's first address of one family.
 func (c Config) own(is4 bool) (netip.Addr, bool) {
 	if list := ofFamily(c.Addresses, is4); len(list) > 0 {
 		return list[0], true
@@ -64,6 +66,7 @@ func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
 	router, kind := gateway4(ip), dhcpv4.MessageTypeAck
 	options := []dhcpv4.Modifier{dhcpv4.WithYourIP(ip.AsSlice()), dhcpv4.WithLeaseTime(uint32(leaseTime.Seconds())), dhcpv4.WithNetmask(net.CIDRMask(31, 32)),
 		dhcpv4.WithRouter(router.AsSlice()), dhcpv4.WithGeneric(dhcpv4.OptionInterfaceMTU, be.AppendUint16(nil, uint16(g.MTU))),
+		dhcpv4.WithOption(dhcpv4.OptRenewTimeValue(renewTime)), dhcpv4.WithOption(dhcpv4.OptRebindingTimeValue(2 * renewTime)),
 		// A subnet of two addresses has no broadcast address of its own (RFC 3021 §2.2). Without this option, dhclient and dhcpcd take
 		// the odd address for it, and Linux refuses that as a router.
 		dhcpv4.WithOption(dhcpv4.OptBroadcastAddress(net.IPv4bcast))}
@@ -76,8 +79,11 @@ func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
 		kind = dhcpv4.MessageTypeOffer
 	case asked != dhcpv4.MessageTypeRequest:
 		return
-	case !holds && !request.RequestedIPAddress().Equal(ip.AsSlice()): // a lease from another network
+	case !holds && !request.RequestedIPAddress().Equal(ip.AsSlice()): // a lease from another network, or from before a change
 		kind, options = dhcpv4.MessageTypeNak, nil
+		if old, _ := netip.AddrFromSlice(request.ClientIPAddr.To4()); isRoutable(old) { // a client that renews listens only to the server of its lease
+			router = gateway4(old)
+		}
 	}
 	reply, err := dhcpv4.NewReplyFromRequest(request, append(options, dhcpv4.WithMessageType(kind), dhcpv4.WithOption(dhcpv4.OptServerIdentifier(router.AsSlice())))...)
 	if err != nil {
@@ -130,7 +136,7 @@ func (g *gateway) lease6(request *dhcpv6.Message, ip netip.Addr, client netip.Ad
 
 // leaseOf gives a client its address, and takes a stale one away.
 func leaseOf(id [4]byte, ip netip.Addr, stale []*dhcpv6.OptIAAddress) *dhcpv6.OptIANA {
-	lease := &dhcpv6.OptIANA{IaId: id, T1: leaseTime / 2, T2: leaseTime * 4 / 5}
+	lease := &dhcpv6.OptIANA{IaId: id, T1: renewTime, T2: 2 * renewTime}
 	lease.Options.Add(&dhcpv6.OptIAAddress{IPv6Addr: ip.AsSlice(), PreferredLifetime: leaseTime, ValidLifetime: leaseTime})
 	if len(stale) > 0 {
 		lease.Options.Add(&dhcpv6.OptIAAddress{IPv6Addr: stale[0].IPv6Addr})

@@ -47,9 +47,9 @@ func routable(servers []string) (list []netip.Addr) {
 	return list
 }
 
-// Add gives a VM's addresses the name VM.internal.
+// Add gives a VM's first addresses the name VM.internal.
 func (d *Directory) Add(vm string, c Config) {
-	for _, ip := range c.Addresses {
+	for _, ip := range c.First() {
 		d.Names = append(d.Names, netswitch.Name{Name: vm + ".internal", IP: ip})
 	}
 }

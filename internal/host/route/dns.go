@@ -23,7 +23,7 @@ func (g *gateway) nameServers() []netip.Addr {
 // answerName answers a query for the name of a routed guest, and reports whether a datagram is one. It does so whichever server
 // the guest has asked, so the names also work with dns=, and in a guest that has chosen its own DNS servers.
 func (g *gateway) answerName(d datagram) bool {
-	if d.to.Port() != dnsPort || !g.Has(d.from.Addr()) {
+	if d.to.Port() != dnsPort || !g.Owns(d.from.Addr()) {
 		return false
 	}
 	reply, known := g.directory.Load().Answer(d.data)

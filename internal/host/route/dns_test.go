@@ -85,7 +85,7 @@ func TestResolverOnLoopback(t *testing.T) {
 	d.Resolvers = []string{server.LocalAddr().String()}
 	b.directory.Store(&d)
 	p := &Port{gateway: b.gateway, wake: func() { woken <- struct{}{} }}
-	p.SetMTU(b.MTU)
+	p.layout.Store(b.layout)
 	b.outlet = p.toOutlet
 	defer p.closeOutlet()
 	for i, guest := range []netip.Addr{guest4, guest6} {
@@ -114,7 +114,7 @@ func TestResolverOnLoopback(t *testing.T) {
 func TestOutletOverTCP(t *testing.T) {
 	b, woken := newBench(), make(chan struct{}, 16)
 	p := &Port{gateway: b.gateway, wake: func() { woken <- struct{}{} }}
-	p.SetMTU(b.MTU)
+	p.layout.Store(b.layout)
 	defer p.closeOutlet()
 	const syn, reset, ack, flagsAt = 0x02, 0x04, 0x10, 13
 	for _, c := range []struct {

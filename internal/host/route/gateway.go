@@ -34,9 +34,9 @@ func isForMetadata(p Packet) bool {
 
 // gateway translates between a guest's Ethernet and its server's tap. It touches no device. One goroutine calls its methods.
 type gateway struct {
-	Config                      // with the MTU filled in
+	*layout
 	guest     vswitch.MAC       // the card's address
-	addresses []*address        // in the order of Config.Addresses
+	reminded  int               // how many turns of reminders it has had
 	send      func(event.Frame) // to the tap
 	outlet    func(event.Frame)
 	directory atomic.Pointer[Directory] // never nil
@@ -58,6 +58,10 @@ type address struct {
 	confirmed         atomic.Pointer[[]confirmation] // the newest last; a list is never changed
 }
 
+func newAddress(ip netip.Addr) *address {
+	return &address{ip: ip, exit: Mark{Way: Everywhere}, routers: routers{asked: map[netip.Addr]time.Time{}}}
+}
+
 // confirmation says that a machine has got the answer to its probe.
 type confirmation struct {
 	by netip.Addr
@@ -77,20 +81,9 @@ func (a *address) confirm(by netip.Addr) {
 var started = time.Now().Add(-time.Second)
 
 func newGateway(cfg Config, guest vswitch.MAC, send func(event.Frame)) *gateway {
-	g := &gateway{Config: cfg, guest: guest, send: send, dropped: new(drops.Counter)}
+	g := &gateway{layout: new(layout).changed(cfg), guest: guest, send: send, dropped: new(drops.Counter)}
 	g.directory.Store(new(Directory))
-	for _, ip := range cfg.Addresses {
-		g.addresses = append(g.addresses, &address{ip: ip, exit: Mark{Way: Everywhere}, routers: routers{asked: map[netip.Addr]time.Time{}}})
-	}
 	return g
-}
-
-// address returns the state of one of the guest's addresses, or nil if ip is not the guest's.
-func (g *gateway) address(ip netip.Addr) *address {
-	if at := slices.Index(g.Addresses, ip); at >= 0 {
-		return g.addresses[at]
-	}
-	return nil
 }
 
 // toGuest turns a frame from the tap into one for the guest, or reports that there is none. It may change the frame's data.
@@ -100,7 +93,7 @@ func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
 			own.routers.noteAnswer(a.Sender.IP)
 		}
 		copy(f.Data, g.guest[:])
-		isQuery := a.Op == vswitch.ARPRequest && !g.Has(a.Sender.IP) // the next primary's announcement must not look like an address conflict
+		isQuery := a.Op == vswitch.ARPRequest && !g.Owns(a.Sender.IP) // the next primary's announcement must not look like an address conflict
 		return f, isQuery && g.noteAsked(a.Target.IP)
 	}
 	p, ok := ParsePacket(f.Data)
@@ -117,13 +110,17 @@ func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
 		g.readdress(f, p.To.IsMulticast())
 		return f, true
 	}
-	a := g.address(p.To)
+	if vswitch.MAC(f.Data[6:]) == (Mark{Way: Refused}).MAC() {
+		g.dropped.Count(drops.ClosedNetwork, p.summary())
+		return f, false
+	}
+	a := g.owner(p.To)
 	if a == nil {
 		g.translate(p, f)
 		return f, false
 	}
 	a.arrive(vswitch.MAC(f.Data[6:]))
-	if d, ok := p.datagram(); ok && isProbe(d) {
+	if d, ok := p.datagram(); ok && p.To == a.ip && isProbe(d) {
 		return g.probeToQuery(a, d)
 	}
 	g.readdress(f, false)
@@ -180,7 +177,7 @@ func (g *gateway) handlePacket(f event.Frame) {
 	if d, ok := p.datagram(); ok && (g.handleDHCP(d) || g.answerName(d)) {
 		return
 	}
-	switch a := g.address(p.From); {
+	switch a := g.owner(p.From); {
 	case p.To.IsMulticast(): // every guest sends some, such as reports of its groups
 	case a == nil:
 		g.dropped.Count(drops.ForeignSource, p.summary())
@@ -190,6 +187,9 @@ func (g *gateway) handlePacket(f event.Frame) {
 		g.dropped.Count(drops.Metadata, p.summary())
 	case !g.mayReach(p.To):
 		g.dropped.Count(drops.Unroutable, p.summary())
+	case sizeOnWire(f) > g.MTU:
+		g.dropped.Count(drops.TooBig, p.summary())
+		g.reply(g.tooBig(p, f.Data))
 	default:
 		g.forward(a, f)
 	}
@@ -227,7 +227,7 @@ func (g *gateway) handleDiscovery(kind byte, target netip.Addr, to station, from
 		g.advertise()
 	case kind == neighbourAdvertisement:
 		g.answered(target, to)
-	case !from.IsUnspecified() && !g.Has(target):
+	case !from.IsUnspecified() && !g.Owns(target):
 		g.reply(station{GatewayMAC, target}.answer(station{g.guest, from}, flagRouter))
 	}
 }

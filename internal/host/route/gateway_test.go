@@ -69,7 +69,7 @@ func TestParse(t *testing.T) {
 		t.Errorf("got %+v, %v", c, err)
 	}
 	for text, says := range map[string]string{
-		"": "not an IP address", "mtu=1500": "is missing", "10.0.0.50/24": "route:10.0.0.50", "10.0.0.1,10.0.0.2": "at most one", "db": "not an IP address",
+		"": "not an IP address", "mtu=1500": "is missing", "10.0.0.50/24": "route:10.0.0.50", "10.0.0.1,10.0.0.1": "twice", "db": "not an IP address",
 		"127.0.0.1": "can't be routed", "169.254.169.254": "can't be routed", "fe80::1": "can't be routed", "::ffff:10.0.0.1": "can't be routed", "0.1.2.3": "can't be routed",
 		"224.0.0.1": "can't be routed", "10.0.0.1,mtu=576": "1280", "10.0.0.1,bridge=br0": "unknown", "10.0.0.1" + strings.Repeat(",dns=10.0.0.2", 5): "too many",
 	} {

@@ -80,7 +80,7 @@ func (n Network) MTUFor(c Config) int {
 	if c.MTU != 0 {
 		return c.MTU
 	}
-	mtu := 1500
+	mtu := usualMTU
 	for _, ip := range c.Addresses {
 		if d, _ := n.Uplink(ip); d.MTU >= minMTU {
 			mtu = min(mtu, d.MTU)

@@ -16,7 +16,7 @@ import (
 
 // leaving returns what the tap gets for a frame of the guest.
 func leaving(f event.Frame) (sent []event.Frame) {
-	newGateway(Config{Addresses: []netip.Addr{guest4, guest6}}, guestMAC, func(f event.Frame) { sent = append(sent, f) }).fromGuest(f)
+	newGateway(Config{Addresses: []netip.Addr{guest4, guest6}, MTU: maxMTU}, guestMAC, func(f event.Frame) { sent = append(sent, f) }).fromGuest(f)
 	return sent
 }
 

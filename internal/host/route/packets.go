@@ -111,14 +111,17 @@ func (p Packet) discovery() (kind byte, target netip.Addr) {
 	return 0, target
 }
 
-// frame encodes a packet of UDP or ICMPv6, and fills in its checksums.
+// frame encodes a packet of UDP, ICMP or ICMPv6, and fills in its checksums.
 func (p Packet) frame(to, from vswitch.MAC) []byte {
-	sumAt, hops := 6, byte(usualHops)
-	if p.protocol == unix.IPPROTO_ICMPV6 {
-		sumAt, hops = 2, onLinkHops
-	}
 	addresses, size := slices.Concat(p.From.AsSlice(), p.To.AsSlice()), uint16(len(p.payload))
-	sum := ^checksum.Checksum(slices.Concat(addresses, []byte{0, p.protocol}, be.AppendUint16(nil, size), p.payload), 0)
+	sumAt, hops, pseudoHeader := 6, byte(usualHops), slices.Concat(addresses, []byte{0, p.protocol}, be.AppendUint16(nil, size))
+	switch p.protocol {
+	case unix.IPPROTO_ICMPV6:
+		sumAt, hops = 2, onLinkHops
+	case unix.IPPROTO_ICMP:
+		sumAt, pseudoHeader = 2, nil
+	}
+	sum := ^checksum.Checksum(slices.Concat(pseudoHeader, p.payload), 0)
 	if sum == 0 { // in UDP, 0 means that there is no checksum
 		sum = 0xffff
 	}

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/tap"
 	"tandem/internal/machine/event"
@@ -30,11 +28,15 @@ type Port struct {
 	outlet  *netswitch.User // nil until it is needed
 	wake    func()          // nil until Start
 
-	mtu       atomic.Int32
-	advertise atomic.Bool // a router advertisement is due
-	remind    atomic.Bool // the reminders of the LAN are due
+	layout    atomic.Pointer[layout] // the newest, which the gateway adopts with its next frame
+	advertise atomic.Bool            // a router advertisement is due
+	remind    atomic.Bool            // the reminders of the LAN are due
 	closed    chan struct{}
 	following sync.WaitGroup
+
+	mu        sync.Mutex
+	wanted    Config
+	driverMTU int
 }
 
 // Open makes the card's tap. It stays without a carrier until Start. names is where the daemon stores the Directory.
@@ -46,34 +48,29 @@ func Open(cfg Config, guest vswitch.MAC, names string) (*Port, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.MTU = network.MTUFor(cfg)
-	t, err := tap.Open(tap.Config{Name: cfg.Device(), MTU: cfg.MTU, MAC: GatewayMAC})
+	mtu := network.MTUFor(cfg)
+	t, err := tap.Open(tap.Config{Name: cfg.Device(), MTU: mtu, MAC: GatewayMAC})
 	if err != nil {
 		return nil, err
 	}
-	p := &Port{Tap: t, device: cfg.Device(), names: names, gateway: newGateway(cfg, guest, t.Send), closed: make(chan struct{})}
+	p := &Port{Tap: t, device: cfg.Device(), names: names, gateway: newGateway(cfg, guest, t.Send), closed: make(chan struct{}), wanted: cfg}
 	p.gateway.outlet = p.toOutlet
-	p.SetMTU(cfg.MTU)
+	p.layout.Store(p.gateway.layout)
+	p.LimitMTU(mtu)
 	p.loadNames()
-	var group membership
-	p.note(network, &group)
-	p.following.Go(func() { p.follow(&group) })
+	groups := memberships{}
+	p.note(network, groups)
+	p.following.Go(func() { p.follow(groups) })
 	return p, nil
 }
 
-// SetMTU gives the gateway the MTU that the machine has, which a backup learns only from its clone. Any goroutine may call it.
-func (p *Port) SetMTU(mtu int) { p.mtu.Store(int32(mtu)) }
-
-// MTU returns what SetMTU has set.
-func (p *Port) MTU() int { return int(p.mtu.Load()) }
-
 // follow keeps up with the server's uplinks and the cluster's names until Close.
-func (p *Port) follow(group *membership) {
-	defer group.leave()
+func (p *Port) follow(groups memberships) {
+	defer groups.keep(nil)
 	for p.awaitTurn() {
 		p.loadNames()
 		if network, err := Survey(); err == nil {
-			p.note(network, group)
+			p.note(network, groups)
 		}
 	}
 }
@@ -98,45 +95,21 @@ func (p *Port) awaitTurn() bool {
 	}
 }
 
-func (p *Port) note(network Network, group *membership) {
-	if p.gateway.Private { // without an uplink, the gateway announces nothing
+func (p *Port) note(network Network, groups memberships) {
+	l := p.layout.Load()
+	if l.Private { // without an uplink, the gateway announces nothing
 		return
 	}
-	for _, a := range p.gateway.addresses {
+	var wanted []membership
+	for _, a := range l.addresses {
 		if d, _ := network.Uplink(a.ip); d.Index != 0 {
 			a.uplink.Store(&d.MAC)
 			if a.ip.Is6() {
-				group.join(SolicitedNode(a.ip), d.Index)
+				wanted = append(wanted, membership{SolicitedNode(a.ip), d.Index})
 			}
 		}
 	}
-}
-
-// membership keeps an uplink in a multicast group. Without it, the network card and the switch would drop the neighbour
-// solicitations for the guest.
-type membership struct{ fd, device int }
-
-func (m *membership) join(group netip.Addr, device int) {
-	if m.device == device {
-		return
-	}
-	m.leave()
-	fd, err := unix.Socket(unix.AF_INET6, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return // the next survey tries again
-	}
-	m.fd, m.device = fd, device
-	request := &unix.IPv6Mreq{Multiaddr: group.As16(), Interface: uint32(device)}
-	if err := unix.SetsockoptIPv6Mreq(fd, unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, request); err != nil {
-		m.leave()
-	}
-}
-
-func (m *membership) leave() {
-	if m.device != 0 {
-		unix.Close(m.fd)
-	}
-	*m = membership{}
+	groups.keep(wanted)
 }
 
 // Start gives the tap its carrier, which makes this server's filters deliver the guest's packets here.
@@ -154,16 +127,16 @@ func (p *Port) Start(loop *tap.Loop) error {
 
 // repeat tells the replica's loop when the guest needs a router advertisement, and the LAN a reminder.
 func (p *Port) repeat() {
-	g, began := p.gateway, time.Now()
+	began := time.Now()
 	for advertised := began; p.awaitTurn(); {
-		now := time.Now()
+		g, now := p.layout.Load(), time.Now()
 		if now.Sub(advertised) >= advertiseEvery {
 			advertised = now
 			p.advertise.Store(true)
 			p.wake()
 		}
 		isUnheard := func(a *address) bool { return a.routers.silent(now).IsValid() }
-		calm := now.Sub(began) > eagerTime && !slices.ContainsFunc(g.addresses, isUnheard)
+		calm := min(now.Sub(began), now.Sub(g.since)) > eagerTime && !slices.ContainsFunc(g.addresses, isUnheard)
 		if network, err := Survey(); err == nil && !g.Private && network.hasTurn(p.device, now, calm) {
 			for _, a := range g.addresses {
 				a.routers.survey(network, a.ip)
@@ -176,8 +149,7 @@ func (p *Port) repeat() {
 
 // Send implements world.Network.
 func (p *Port) Send(f event.Frame) {
-	g := p.gateway
-	g.MTU = p.MTU()
+	g := p.adopt()
 	g.fromGuest(f)
 	if len(g.replies) > 0 && p.wake != nil {
 		p.wake()
@@ -186,10 +158,9 @@ func (p *Port) Send(f event.Frame) {
 
 // Recv implements world.Network.
 func (p *Port) Recv() (f event.Frame, ok bool) {
-	g := p.gateway
+	g := p.adopt()
 	if p.advertise.Load() {
 		p.advertise.Store(false)
-		g.MTU = p.MTU()
 		g.advertise()
 	}
 	if p.remind.Load() {
@@ -227,7 +198,7 @@ type Arrival struct {
 
 // Arrivals returns an entry for each of the guest's addresses. Any goroutine may call it.
 func (p *Port) Arrivals() (list []Arrival) {
-	for _, a := range p.gateway.addresses {
+	for _, a := range p.layout.Load().addresses {
 		direct, forwarded := a.direct.Load(), a.forwarded.Load()
 		now := time.Since(started) + 1
 		age := func(at int64) time.Duration {

@@ -51,7 +51,7 @@ func PoolFor(vm string) iter.Seq[netip.Addr] {
 
 // mayReach reports whether the gateway passes on a packet for an address.
 func (c Config) mayReach(ip netip.Addr) bool {
-	return ip.IsGlobalUnicast() || c.Private && Servers.Contains(ip)
+	return ip.IsGlobalUnicast() && !c.Owns(ip) || c.Private && Servers.Contains(ip)
 }
 
 // translate gives the outlet a packet that the tap's filter has sent back. There is no NAT for other protocols.

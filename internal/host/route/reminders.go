@@ -102,13 +102,15 @@ func (r *routers) silent(now time.Time) netip.Addr {
 	return netip.Addr{}
 }
 
-// askForReminders asks the guest for its addresses. Only its answer makes the gateway remind the LAN, so the Output Rule holds.
+// askForReminders asks the guest for one address of each IP version, in turn. Only its answer makes the gateway remind the LAN, so the Output Rule holds.
 func (g *gateway) askForReminders() {
-	for _, a := range g.addresses {
-		if a.routers.hasLAN() {
-			g.reply(g.query(a, reminding))
+	for _, is4 := range []bool{true, false} {
+		onLAN := slices.DeleteFunc(slices.Clone(g.addresses), func(a *address) bool { return a.ip.Is4() != is4 || !a.routers.hasLAN() })
+		if len(onLAN) > 0 {
+			g.reply(g.query(onLAN[g.reminded%len(onLAN)], reminding))
 		}
 	}
+	g.reminded++
 }
 
 func (g *gateway) remind(a *address) {

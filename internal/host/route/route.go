@@ -46,6 +46,7 @@ const (
 	Passed                // comes from a guest on another server, and says nothing about the network
 	probing               // is the gateway's question to the guest, for a probe
 	reminding             // is its question before it announces the guest again
+	Refused               // is a packet of the guest that its tap's filter has sent back, so that the gateway counts it
 )
 
 // ServerID stands for a server's name in a Mark.

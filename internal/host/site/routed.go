@@ -20,6 +20,7 @@ type routedCard struct {
 
 	mu      sync.Mutex
 	port    *route.Port
+	changed *route.Config // what Reroute has given instead of the slot's settings
 	slot    int
 	started bool // the replica has the port
 	dropped drops.Counter
@@ -30,7 +31,7 @@ func (r *routedCard) prepare(cfg route.Config, slot int, mac vswitch.MAC) (err e
 	defer r.mu.Unlock()
 	if r.port == nil || r.started {
 		r.slot, r.started = slot, false
-		r.port, err = route.Open(cfg, mac, r.names)
+		r.port, err = route.Open(*cmp.Or(r.changed, &cfg), mac, r.names)
 	}
 	return err
 }
@@ -64,7 +65,7 @@ func (s *Site) SizeRoutedCard(mtus []uint16) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.port != nil && r.slot < len(mtus) {
-		r.port.SetMTU(cmp.Or(int(mtus[r.slot]), EthernetMTU))
+		r.port.LimitMTU(int(mtus[r.slot]))
 	}
 }
 
@@ -77,6 +78,37 @@ func (s *Site) RoutedMTU() int {
 		return 0
 	}
 	return r.port.MTU()
+}
+
+// Route returns the settings of the routed card, or "" if there is none. Any goroutine may call it.
+func (s *Site) Route() string {
+	r := &s.routed
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.port == nil {
+		return ""
+	}
+	return r.port.Settings().String()
+}
+
+// Reroute changes the settings of the routed card. Any goroutine may call it.
+func (s *Site) Reroute(settings string) error {
+	cfg, err := route.Parse(settings)
+	if err != nil {
+		return err
+	}
+	r := &s.routed
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.port == nil {
+		return errors.New("this copy has no routed card")
+	}
+	if err := r.port.Configure(cfg); err != nil {
+		return err
+	}
+	r.changed = &cfg
+	s.cfg.Wake()
+	return nil
 }
 
 // Arrivals says by which ways packets reach the routed card of a primary. Any goroutine may call it.

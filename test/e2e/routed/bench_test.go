@@ -5,6 +5,8 @@
 package routed
 
 import (
+	"fmt"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +15,9 @@ import (
 	"tandem/internal/base/tier"
 	"tandem/test/lab"
 )
+
+// roundTime is how long one rate is measured.
+const roundTime = 2 * time.Second
 
 // A bridged and a routed VM on the same servers take turns at serving requests and at losing their primary's server.
 func TestMeasureBesideBridge(t *testing.T) {
@@ -58,16 +63,67 @@ func TestMeasureBesideBridge(t *testing.T) {
 	lab.Report(t, "After a power cut, a client waits %s on a bridge and %s on a routed card.", lab.Spell(lab.Median(pauses[0])), lab.Spell(lab.Median(pauses[1])))
 }
 
+// One protected guest takes turns at serving without a firewall and with one, and at serving a client in the world and another guest. The
+// servers share no LAN, so the packets of a guest on the other server take the tunnel.
+func TestMeasureFirewallAndGuests(t *testing.T) {
+	tier.Trial(t)
+	const db, clients = "10.98.0.50", 20
+	l := lab.NewSubnets(t)
+	l.Batch(lab.World, "route add "+db+" via "+l.SubnetAddress("a"))
+	l.CreateRouted("db", db, "--host", "a")
+	rules := [][]string{{"--allow", ""}, {"--allow", "tcp:22,from=192.0.2.0/24", "--allow", "udp:51820", "--allow", "tcp:443", "--allow", "tcp:6379,from=10.0.0.0/8"}}
+	var rates [2][]float64
+	for n := range 18 {
+		for turn := range rules {
+			i := (n + turn) % len(rules)
+			l.Ask("a", append([]string{"set", "db"}, rules[i]...)...)
+			if r := rate(l, db+":6379", clients); n >= 3 { // the translator has settled by then
+				rates[i] = append(rates[i], r)
+			}
+		}
+	}
+	lab.Report(t, "Redis answers %.0f requests a second without a firewall, and %.0f with four rules.", lab.Median(rates[0]), lab.Median(rates[1]))
+
+	for _, server := range []string{"a", "b"} {
+		l.CreateRouted("client", "private", "--host", server)
+		guest := l.Console(server, "client")
+		var fromWorld, fromGuest []float64
+		for n := range 12 {
+			if w, g := rate(l, db+":6379", clients), guestRate(l, guest, db+":6379", clients); n >= 3 {
+				fromWorld, fromGuest = append(fromWorld, w), append(fromGuest, g)
+			}
+		}
+		lab.Report(t, "Redis on a answers %.0f requests a second from the world, and %.0f from a protected guest on %s.", lab.Median(fromWorld), lab.Median(fromGuest), server)
+		l.Discard("a", "client")
+	}
+}
+
+// guestRate is rate for clients in a guest. The server counts their requests, by this machine's clock.
+func guestRate(l *lab.Lab, guest *lab.Console, address string, clients int) float64 {
+	server := l.DatabaseAt(address)
+	defer server.C.Close()
+	count := func() int {
+		answer := lab.Must(server.Ask(`EVAL "return tonumber(redis.call('info','stats'):match('total_commands_processed:(%d+)'))" 0`))
+		return lab.Must(strconv.Atoi(answer[1:]))
+	}
+	idle := count()
+	guest.Succeeds(fmt.Sprintf("(redis-benchmark -h db.internal -c %d -n 1000000000 EXISTS key >/dev/null &)", clients))
+	defer guest.Succeeds("kill $(pidof redis-benchmark)")
+	l.Until("the guest sends requests", time.Minute, func() bool { return count() > idle+1000 })
+	before, began := count(), time.Now()
+	time.Sleep(roundTime)
+	return float64(count()-before) / time.Since(began).Seconds()
+}
+
 // rate returns how many requests a second some clients get answered, each with one at a time.
 func rate(l *lab.Lab, address string, clients int) float64 {
-	const round = 2 * time.Second
 	var connections []*lab.Redis
 	for range clients {
 		connections = append(connections, l.DatabaseAt(address))
 	}
 	var answers atomic.Int64
 	var asking sync.WaitGroup
-	end := time.Now().Add(round)
+	end := time.Now().Add(roundTime)
 	for _, c := range connections {
 		asking.Go(func() {
 			defer c.C.Close()
@@ -80,5 +136,5 @@ func rate(l *lab.Lab, address string, clients int) float64 {
 		})
 	}
 	asking.Wait()
-	return float64(answers.Load()) / round.Seconds()
+	return float64(answers.Load()) / roundTime.Seconds()
 }

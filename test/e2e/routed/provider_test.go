@@ -153,9 +153,9 @@ func (p *provider) awaitCalls(server string, want int) {
 	p.Until(server+" has called", 3*time.Minute, func() (called bool) { p.locked(func() { called = p.calls[server] >= want }); return called })
 }
 
-func (p *provider) setAgent(address, secret string) {
+func (p *provider) setAgent(vm, address, secret string) {
 	p.T.Helper()
-	cmd := exec.Command(lab.Binary(p.T), "address", "set", "db", "mock", "port="+p.port, "a:target=a", "b:target=b", "--address", address, "--secrets-stdin", "--run", p.Path("a", "run"))
+	cmd := exec.Command(lab.Binary(p.T), "address", "set", vm, "mock", "port="+p.port, "a:target=a", "b:target=b", "--address", address, "--secrets-stdin", "--run", p.Path("a", "run"))
 	cmd.Stdin = strings.NewReader("password=" + secret + "\n")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		p.Fatalf("tandem address set: %v: %s", err, out)
@@ -178,8 +178,8 @@ func (p *provider) arrives(server string) {
 func (p *provider) connect() *clients {
 	p.T.Helper()
 	c := connect(p.Lab, failover4, failover6)
-	p.setAgent(failover4, password)
-	p.setAgent(failover6, password)
+	p.setAgent("db", failover4, password)
+	p.setAgent("db", failover6, password)
 	return c
 }
 
@@ -261,10 +261,10 @@ func TestAddressCommands(t *testing.T) {
 	p.Refused("a", "address set db ocf:heartbeat:anything binfile=/bin/true", "not allowed")
 	p.Refused("a", "address set db mock c:target=c", "not a server")
 	p.Refused("a", "address set db mock --address 10.98.0.51", "wrong address")
-	p.setAgent(failover4, "wrong")
+	p.setAgent("db", failover4, "wrong")
 	p.Refused("a", "address test db", "could not move")
 	p.AwaitWarning("a", "address-immovable", true)
-	p.setAgent(failover4, password)
+	p.setAgent("db", failover4, password)
 	says(p.Lab, "address test db", "passed")
 	says(p.Lab, "address list", "at the primary's server", "b:target=b", "password=(secret)")
 	says(p.Lab, "list", failover4)

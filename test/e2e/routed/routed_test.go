@@ -204,28 +204,43 @@ func TestRebootKeepsTheGuest(t *testing.T) {
 	c.end()
 }
 
+// bgp is the manual's configuration of BIRD.
+type bgp struct {
+	*lab.Lab
+	recipe string
+}
+
+// startBGP runs BIRD on both servers and on their router.
+func startBGP(l *lab.Lab) bgp {
+	_, recipe, _ := strings.Cut(string(lab.FileContent(l.T, "../../../docs/guide/routed.md")), "```bird\n")
+	recipe, _, _ = strings.Cut(recipe, "```")
+	if !tier.IsTrial() {
+		recipe = strings.ReplaceAll(recipe, "100 ms", "2000 ms") // the interval of BFD, for a busy test machine
+	}
+	b, router := bgp{l, recipe}, `router id 10.99.0.1; protocol device {}
+		protocol bfd { interface "*" { interval 100 ms; multiplier 3; }; }
+		protocol kernel { ipv4 { export all; }; }
+		protocol kernel { ipv6 { export all; }; }
+	`
+	for _, server := range []string{"a", "b"} {
+		b.startOn(server)
+		router += fmt.Sprintf("protocol bgp { local as 65000; neighbor %s as 65001; bfd on; error wait time 1, 2; ipv4 { import all; export none; }; ipv6 { import all; export none; }; }\n", l.SubnetAddress(server))
+	}
+	l.StartBIRD(lab.World, router)
+	return b
+}
+
+func (b bgp) startOn(server string) {
+	b.StartBIRD(server, strings.NewReplacer("10.1.0.2", b.SubnetAddress(server), "10.1.0.1", b.Router(server)).Replace(b.recipe))
+}
+
 // With the manual's configuration of BIRD, the router prefers the primary's server, and BFD finds the backup after a power cut.
 // A primary that is cut off from the cluster stops drawing the clients.
 func TestBGP(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	l := lab.NewSubnets(t)
-	_, recipe, _ := strings.Cut(string(lab.FileContent(t, "../../../docs/guide/routed.md")), "```bird\n")
-	recipe, _, _ = strings.Cut(recipe, "```")
-	interval := "2000 ms" // of BFD, for a busy test machine
-	if tier.IsTrial() {
-		interval = "100 ms"
-	}
-	router := `router id 10.99.0.1; protocol device {}
-		protocol bfd { interface "*" { interval 100 ms; multiplier 3; }; }
-		protocol kernel { ipv4 { export all; }; }
-		protocol kernel { ipv6 { export all; }; }
-	`
-	for _, server := range []string{"a", "b"} {
-		l.StartBIRD(server, strings.NewReplacer("10.1.0.2", l.SubnetAddress(server), "10.1.0.1", l.Router(server), "100 ms", interval).Replace(recipe))
-		router += fmt.Sprintf("protocol bgp { local as 65000; neighbor %s as 65001; bfd on; error wait time 1, 2; ipv4 { import all; export none; }; ipv6 { import all; export none; }; }\n", l.SubnetAddress(server))
-	}
-	l.StartBIRD(lab.World, router)
+	startBGP(l)
 	c := connect(l, "10.98.0.50", "fd98::50")
 	leadsTo := func(server string) {
 		for _, ip := range []string{"10.98.0.50", "fd98::50"} {

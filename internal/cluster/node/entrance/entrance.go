@@ -56,22 +56,14 @@ type Entrance struct {
 	dialers     map[string]dialer    // by server
 	working     sync.WaitGroup
 
-	guests atomic.Pointer[map[netip.Addr]guest]
+	guests atomic.Pointer[guests]
 	links  links
-}
-
-// guest is what the entrance knows of one routed address.
-type guest struct {
-	wiring.State
-	copies []string // the other servers that have a copy of the VM
-	// filtered says that the network may accept the address as a source from only one server.
-	filtered bool
 }
 
 // New connects an Entrance to the parts that it uses.
 func New(lh *local.Host, rc *records.Records, ps *peers.Peers, hm *health.Monitor, table *processes.Table) *Entrance {
 	e := &Entrance{local: lh, records: rc, peers: ps, health: hm, table: table, dialers: map[string]dialer{}}
-	e.guests.Store(new(map[netip.Addr]guest))
+	e.guests.Store(new(guests))
 	return e
 }
 
@@ -85,24 +77,24 @@ func (e *Entrance) Keep(ctx context.Context) error {
 		e.wiring = e.local.System.Wire(e.Changed.Raise)
 		e.working.Go(e.passOn)
 	}
-	cards, guests := e.survey(s)
+	cards, all := e.survey(s)
 	states, err := e.wiring.Keep(cards, e.cluster(s))
 	if err != nil {
 		return err
 	}
-	for ip, g := range guests {
+	for ip, g := range all.byAddress {
 		g.State = states[ip]
 		g.filtered = g.filtered || !g.OnLink
-		guests[ip] = g
+		all.byAddress[ip] = g
 	}
-	e.guests.Store(&guests)
+	e.guests.Store(&all)
 	e.health.SetWiring(states)
 	var others []client.Node
 	if len(cards) > 0 {
 		others = e.records.SnapshotPeers(s)
 	}
 	e.keepDialers(ctx, others)
-	e.beacon(guests)
+	e.beacon(all.byAddress)
 	return e.storeNames(s)
 }
 
@@ -116,8 +108,8 @@ func (e *Entrance) knowsAll(s *registry.Snapshot) bool {
 }
 
 // survey lists the routed cards, and who has a copy of each.
-func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, guests map[netip.Addr]guest) {
-	guests = map[netip.Addr]guest{}
+func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, all guests) {
+	all.byAddress = map[netip.Addr]guest{}
 	unconfirmed := map[string]time.Time{}
 	for _, v := range s.VMs {
 		cfg, routed := vmspec.Route(v.Spec)
@@ -144,12 +136,15 @@ func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, guests map
 		for _, ip := range cfg.Addresses {
 			g.filtered = s.AgentOf(v, ip).ID != ""
 			card.HasAgent = card.HasAgent || g.filtered
-			guests[ip] = g
+			all.byAddress[ip] = g
+			if r := cfg.Range(ip); !r.IsSingleIP() {
+				all.prefixes = append(all.prefixes, prefix{r, ip})
+			}
 		}
 		cards = append(cards, card)
 	}
 	e.unconfirmed = unconfirmed
-	return cards, guests
+	return cards, all
 }
 
 // cluster describes the servers. The addresses at which they get pulses are those on the guests' networks.

@@ -18,7 +18,7 @@ const resolverRelease release.Number = 11
 
 // storeNames tells this server's replicas the names of the routed guests, and where to ask for all other names.
 func (e *Entrance) storeNames(s *registry.Snapshot) error {
-	if len(*e.guests.Load()) == 0 {
+	if len(e.guests.Load().byAddress) == 0 {
 		return nil
 	}
 	d := route.NewDirectory(mayLackResolver(s))

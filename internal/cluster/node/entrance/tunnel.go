@@ -58,8 +58,9 @@ func (e *Entrance) passOn() {
 }
 
 func (e *Entrance) dispatch(frame []byte, p route.Packet) {
-	guests := *e.guests.Load()
-	to, forGuest := guests[p.To]
+	all := e.guests.Load()
+	to, forGuest := all.of(p.To)
+	from, _ := all.of(p.From)
 	hasCopy := func(server string) bool { return slices.Contains(to.copies, server) }
 	switch mark, marked := route.MarkOf(vswitch.MAC(frame[senderAt:])); {
 	case !marked || mark.Way == route.Returned:
@@ -68,10 +69,10 @@ func (e *Entrance) dispatch(frame []byte, p route.Packet) {
 	case forGuest:
 		setMark(frame, route.Mark{Way: route.Passed})
 		e.links.send(frame, hasCopy) // or it is lost, because it must not leave unencrypted
-	case guests[p.From].Private:
+	case from.Private:
 		setMark(frame, route.Mark{})
 		e.links.send(frame, func(server string) bool { return route.IDOf(server).Address() == p.To })
-	case mark.Way == route.Everywhere && guests[p.From].filtered:
+	case mark.Way == route.Everywhere && from.filtered:
 		setMark(frame, route.Mark{})
 		e.links.send(frame, func(string) bool { return true })
 	case mark.Way == route.Through:
@@ -272,6 +273,6 @@ func (e *Entrance) isGuestTraffic(frame []byte) bool {
 	if mark, _ := route.MarkOf(vswitch.MAC(frame[senderAt:])); mark.Way == route.Forwarded || mark.Way == route.Passed {
 		ip = p.To
 	}
-	_, known := (*e.guests.Load())[ip]
+	_, known := e.guests.Load().of(ip)
 	return known
 }

@@ -38,7 +38,8 @@ func (l routedWay) ask(ctx context.Context, q probe.Question) (o probe.Outcome) 
 	var wg sync.WaitGroup
 	for i, station := range q.Stations {
 		wg.Go(func() { errs[i] = route.Ask(ctx, station.IP, size, probe.AskTime) })
-		if uplink, onLink := network.Uplink(station.IP); onLink && !q.Local && l.port.Load() != nil { // the primary reports whether that arrives
+		isFirst := i == 0 || q.Stations[i-1].IP.Is4() != station.IP.Is4()                                        // one broadcast for each IP version shows as much as several
+		if uplink, onLink := network.Uplink(station.IP); onLink && isFirst && !q.Local && l.port.Load() != nil { // the primary reports whether that arrives
 			wg.Go(func() {
 				_ = l.port.Load().Ask(ctx, lan.Request{Bridge: uplink.Name, MAC: vswitch.Broadcast, IP: station.IP})
 			})
@@ -81,7 +82,7 @@ func (l routedWay) knock(ctx context.Context, to netip.AddrPort) (net.Conn, prob
 
 // dial may pass routers, because the operator, not the guest, has chosen the address.
 func (l routedWay) dial(ctx context.Context, network string, _ probe.Question, to netip.AddrPort) (net.Conn, error) {
-	if !l.cfg.Has(to.Addr()) {
+	if !l.cfg.Owns(to.Addr()) {
 		return nil, errMayBeOtherVM
 	}
 	if route.IsOwn(to.Addr()) {

@@ -31,12 +31,33 @@ func (tb *Table) passRules(p *process, status control.Status) {
 	}
 }
 
-// Packets reports the firewalls of this host's primaries, and what those have dropped.
+// passRoute gives a copy the settings that its routed card has in the records. Like passRules, it needs a current view.
+func (tb *Table) passRoute(p *process, status control.Status) {
+	if status.Route == "" || tb.records.Client() == nil || tb.records.Trouble() != nil {
+		return
+	}
+	v, _ := tb.records.Newest().VM(p.VM)
+	if cfg, routed := vmspec.Route(v.Spec); routed && cfg.String() != status.Route {
+		if err := p.client.Do(control.SetRoute{Settings: cfg.String()}); err != nil {
+			tb.local.Log.Debug("cannot change a copy's routed card yet", "vm", p.VM, "err", err)
+		}
+	}
+}
+
+// Packets reports the routed cards of this host's copies, the firewalls of its primaries, and what those have dropped.
 func (tb *Table) Packets() map[string]registry.Packets {
 	all := map[string]registry.Packets{}
 	for _, p := range tb.Replicas() {
-		if st := p.Status; st.Role == observe.RolePrimary && len(st.Firewall.Rules)+len(st.Dropped) > 0 {
-			all[p.VM] = registry.Packets{Rules: registry.DigestRules(st.Firewall.Rules), Connections: st.Firewall.Connections, Dropped: st.Dropped}
+		st := p.Status
+		r := registry.Packets{Route: registry.DigestRoute(st.Route)}
+		if st.Route != "" && st.Rehearsal != nil {
+			r.MTU = st.Rehearsal.RoutedMTU
+		}
+		if st.Role == observe.RolePrimary {
+			r.Rules, r.Connections, r.Dropped = registry.DigestRules(st.Firewall.Rules), st.Firewall.Connections, st.Dropped
+		}
+		if r.Route != "" || r.Rules != "" || len(r.Dropped) > 0 {
+			all[p.VM] = r
 		}
 	}
 	return all
@@ -57,14 +78,15 @@ func (tb *Table) Sources() []netip.Addr {
 
 // sourcesAmong leaves out the guests' addresses, which a provider's agent may have added to a device.
 func sourcesAmong(addresses []net.Addr, vms []client.VM) (list []netip.Addr) {
-	var guests []netip.Addr
+	var guests []netip.Prefix
 	for _, v := range vms {
 		card, _ := vmspec.Route(v.Spec)
-		guests = append(guests, card.Addresses...)
+		guests = append(guests, card.Ranges()...)
 	}
 	for _, a := range addresses {
 		own, err := netip.ParsePrefix(a.String())
-		if err == nil && own.Addr().IsGlobalUnicast() && !slices.Contains(guests, own.Addr()) && len(list) < maxSources {
+		isGuests := func(r netip.Prefix) bool { return r.Contains(own.Addr()) }
+		if err == nil && own.Addr().IsGlobalUnicast() && !slices.ContainsFunc(guests, isGuests) && len(list) < maxSources {
 			list = append(list, own.Addr())
 		}
 	}

@@ -206,6 +206,7 @@ func (tb *Table) inspect(p *process, moved *bool) {
 		tb.passCrashPolicy(p, st)
 		tb.passTimers(p, st)
 		tb.passRules(p, st)
+		tb.passRoute(p, st)
 		tb.holdRemains(p, st)
 	}
 	tb.mu.Lock()

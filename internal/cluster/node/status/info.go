@@ -119,6 +119,7 @@ func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v client.VM,
 	i.BackupsReady, i.BackupsWanted = facts.Plan.Backups, facts.Plan.Wanted
 	i.Agent, i.GuestFrozen = facts.Primary.Agent, facts.Primary.GuestFrozen
 	i.Firewall, i.Dropped = observe.PacketsOf(s, v)
+	i.RoutedCard = observe.RoutedCardOf(s, v)
 	if f := cmp.Or(s.Filling(v), s.FailedRestore(v)); f != nil {
 		i.Filling = &client.Filling{From: f.From, Node: f.Node, Size: f.Size, Done: f.Done, Over: f.Over, Intact: f.Intact}
 	}

@@ -64,8 +64,8 @@ func (Rules) Node(s *registry.Snapshot, n client.Node) (takes bool, _ error) {
 	}
 	address, _ := netip.ParseAddr(n.Address) // no card has the zero value
 	for _, v := range s.VMs {
-		if card, _ := vmspec.Route(v.Spec); card.Has(address.Unmap()) {
-			return true, api.Failf(http.StatusConflict, "%v is the routed address of the VM %s: give this host an address of its own", address, v.Name)
+		if card, _ := vmspec.Route(v.Spec); card.Owns(address.Unmap()) {
+			return true, api.Failf(http.StatusConflict, "%v is a routed address of the VM %s: give this host an address of its own", address, v.Name)
 		}
 	}
 	return true, nil

@@ -29,6 +29,7 @@ import (
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
+	"tandem/internal/host/route"
 )
 
 // A VM keeps the size with which it was started until it stops, because a machine's board cannot change.
@@ -81,7 +82,7 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := ed.setDisc(ctx, s, v, was); err != nil {
 		return err
 	}
-	if err := ed.checkChangedCards(ctx, s, *v, was); err != nil {
+	if err := ed.changeCards(ctx, s, v, was, off); err != nil {
 		return err
 	}
 	if err := specs.CheckRules(s, *v); err != nil && q.Settings["allow"] != nil {
@@ -123,18 +124,33 @@ func checkChangedProtection(ctx context.Context, now, was client.Spec) error {
 	return api.Need(ctx, client.Admin)
 }
 
-// checkChangedCards checks the cards that tandem set gives a VM.
-func (ed *Editor) checkChangedCards(ctx context.Context, s *registry.Snapshot, v client.VM, was client.Spec) error {
+// changeCards checks the cards that tandem set gives a VM, and names the tap of a routed one.
+func (ed *Editor) changeCards(ctx context.Context, s *registry.Snapshot, v *client.VM, was client.Spec, off bool) error {
 	if slices.Equal(v.Spec.Networks(), was.Networks()) {
 		return nil
 	}
 	if err := api.Need(ctx, client.Admin); err != nil { // the guest could be connected to any bridge of a host
 		return err
 	}
-	if err := specs.CheckCards(s, v); err != nil {
+	if off {
+		specs.AssignTap(s, v)
+	} else if err := specs.KeepTap(s, v, was); err != nil {
 		return err
 	}
-	_, err := ed.finder.SurveyCards(ctx, s, v.Spec)
+	if err := specs.CheckCards(s, *v); err != nil {
+		return err
+	}
+	unproven := v.Spec
+	if !off { // The servers would find the guest itself at the addresses that it has.
+		before, _ := vmspec.Route(was)
+		now, _ := vmspec.Route(v.Spec)
+		gained := now.Gained(before)
+		if len(gained.Addresses) == 0 {
+			return nil
+		}
+		unproven = client.Spec{Network: route.Prefix + gained.String()}
+	}
+	_, err := ed.finder.SurveyCards(ctx, s, unproven)
 	return err
 }
 

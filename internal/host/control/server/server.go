@@ -44,6 +44,7 @@ type Server struct {
 	freezes   atomic.Bool // the agent does, for a snapshot
 	rehearsal atomic.Pointer[func([]control.CardAddress) *control.Rehearsal]
 	arrivals  atomic.Pointer[func() []control.Arrival]
+	card      atomic.Pointer[RoutedCard]
 	remains   atomic.Pointer[func() (control.Remains, error)]
 	archive   atomic.Pointer[func(net.Conn)]
 	under     *command // begun, not yet answered; the loop's
@@ -79,6 +80,7 @@ func Listen(path string, wake func(), join Join) (*Server, error) {
 	mux.HandleFunc("GET /remains", s.getRemains)
 	mux.HandleFunc("POST /frames", s.postFrames)
 	mux.HandleFunc("POST /identity", s.postIdentity)
+	mux.HandleFunc("POST /"+string(control.CmdRoute), s.postRoute)
 	mux.HandleFunc("GET /pipe", s.getPipe)
 	mux.HandleFunc("POST /exec", s.postExec)
 	mux.HandleFunc("POST /{command}", s.post)
@@ -119,6 +121,9 @@ func (s *Server) getStatus(w http.ResponseWriter, _ *http.Request) {
 	}
 	if report := s.arrivals.Load(); report != nil {
 		st.Arrivals = (*report)()
+	}
+	if card := s.card.Load(); card != nil {
+		st.Route = (*card).Route()
 	}
 	if a := s.agent.Load(); a != nil {
 		st.Agent, st.GuestFrozen = a.Info(), a.Frozen()

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"tandem/client"
+	"tandem/internal/cluster/vmspec"
+)
+
+// awaitRoute waits until each copy of a VM has the newest settings of its routed card.
+func awaitRoute(ctx context.Context, daemon *client.Client, vm string) error {
+	if !awaitSettled(ctx, daemon, vm, func(v client.VMInfo) bool { return v.RoutedCard == nil || len(v.RoutedCard.Pending) == 0 }) {
+		return fmt.Errorf("the card is stored, but a copy of %s has not confirmed it: tandem info %[1]s names its host, and tandem status shows what delays it", vm)
+	}
+	return nil
+}
+
+// printRoutedCard prints where the routed card of a VM that runs differs from its settings.
+func printRoutedCard(w io.Writer, v client.VMInfo) {
+	switch cfg, _ := vmspec.Route(v.Spec); {
+	case v.RoutedCard == nil:
+	case len(v.RoutedCard.Pending) > 0:
+		fmt.Fprintf(w, "routed card\tthe copy on %s does not have the newest settings yet\n", strings.Join(v.RoutedCard.Pending, " and "))
+	case v.RoutedCard.MTU < cfg.MTUOrUsual():
+		fmt.Fprintf(w, "routed card\tits MTU is %d until the VM is shut down and started, because the guest's driver accepts no more\n", v.RoutedCard.MTU)
+	}
+}
+
+// printLease says what a guest that runs has to do after a change of its routed card.
+func printLease(w io.Writer, v client.VMInfo) {
+	cfg, _ := vmspec.Route(v.Spec)
+	if v.RoutedCard == nil {
+		return
+	}
+	fmt.Fprintln(w, "The guest learns its first addresses, its DNS servers and its MTU when its DHCP client next renews the lease.")
+	if cfg.HasSeveral() {
+		fmt.Fprintln(w, "Add its other addresses in the guest's own network configuration.")
+	}
+}

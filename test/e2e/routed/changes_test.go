@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package routed
+
+import (
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/base/tier"
+	"tandem/test/lab"
+)
+
+// A card gains an address and two prefixes, and gets another MTU and resolver, while a client keeps its connection. The backup has them when
+// it takes over. The card then gives up an address, which another VM takes.
+func TestCardChanges(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const first, second, prefixes = "10.99.0.50", "10.99.0.60", "10.98.0.8/29,fd98:1::/64"
+	l := lab.NewFilteredLAN(t)
+	for _, server := range []string{"a", "b"} {
+		l.Batch(server, "route replace default via "+lab.WorldAddress, "route replace default via "+lab.WorldAddress6)
+	}
+	l.Batch(lab.World, "route add 10.98.0.8/29 via "+l.Address("b"), "route add fd98:1::/64 via fd99::12")
+	l.CreateRouted("db", first, "--host", "a")
+	c := &clients{Lab: l, writer: lab.StartCalm(l.DatabaseAt(first + ":6379"))}
+	l.Refused("a", "set db --network route:"+first+",model=e1000e", "only while the VM is off")
+	l.Refused("a", "set db --network route:"+first+","+lab.WorldAddress, "router")
+	l.Refused("a", "set db --network route:"+first+",10.99.0.64/29", "overlaps the subnet")
+
+	says(l, "set db --network route:"+first+","+second+","+prefixes+",mtu=1300,dns="+lab.WorldAddress, "Add its other addresses")
+	guest := l.Console("a", "db")
+	guest.Succeeds("for a in " + second + " 10.98.0.9 10.98.0.14 fd98:1::1 fd98:1::abcd; do ip addr add $a dev eth0; done")
+	answers := func(when string, addresses ...string) {
+		for _, ip := range addresses {
+			l.Until(when+", the guest answers at "+ip, time.Minute, func() bool {
+				conn, err := l.DialFrom(lab.World, net.JoinHostPort(ip, "6379"))
+				return err == nil && conn.Close() == nil
+			})
+		}
+		c.goOn(when)
+	}
+	answers("after the change", second, "10.98.0.14")
+	guest.Succeeds("until ping -c 1 -W 1 -I fd98:1::abcd " + lab.WorldAddress6 + "; do sleep 1; done")
+	l.Converse(guest, lab.WorldAddress).GoesOn("with a smaller MTU than the guest's")
+	guest.Succeeds("udhcpc -i eth0 -q -n; grep -q " + lab.WorldAddress + " /etc/resolv.conf")
+	l.Until("the status has seen all addresses", 2*time.Minute, func() bool {
+		v := l.VM(lab.Witness, "db")
+		return v.GuestAnswers.Verdict == client.Yes && strings.Contains(l.Ask("b", "info", "db"), "too-big") &&
+			strings.Count(l.Ask("b", "address", "list"), "at the primary's server") >= 2
+	})
+
+	l.PowerOff("a")
+	answers("after the power cut", second, "10.98.0.14")
+	l.PowerOn("a")
+	l.Protected("db")
+
+	says(l, "set db --network route:"+second+","+prefixes)
+	if _, err := l.DialFrom(lab.World, first+":6379"); err == nil {
+		t.Error("the guest still answers at an address that its card has lost")
+	}
+	_, _ = c.writer.End() // its address is gone
+	l.CreateRouted("next", first, "--host", "b")
+	c.writer = lab.StartCalm(l.DatabaseAt(second + ":6379"))
+	if got := lab.Must(l.DatabaseAt(first + ":6379").Ask("DBSIZE")); got != ":0" {
+		t.Errorf("the VM at the old address has %s keys", got)
+	}
+	c.move("a")
+	c.end()
+}
