@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -100,9 +99,12 @@ func clusterRecover() *cobra.Command {
 	return c
 }
 
+// maxBackupFile is four times the largest answer of a daemon, which leaves room for the indentation.
+const maxBackupFile = 256 << 20
+
 func restore(ctx context.Context, w, warnings io.Writer, a *asks, how recovery) error {
 	path := how.from
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path, maxBackupFile)
 	if err != nil {
 		return fmt.Errorf("--from %s: %w; give a file that tandem cluster backup wrote", path, host.Why(err))
 	}

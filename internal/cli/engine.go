@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"tandem/client"
 	"tandem/internal/cli/assemble"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
@@ -75,6 +76,9 @@ func (v *engineFlags) open() (*engine, error) {
 
 func (v *engineFlags) config() (cfg process.EngineConfig, err error) {
 	jit, kvm := v.Spec.Engine == engineJIT, v.Spec.Engine == vmspec.EngineKVM
+	if err := vmspec.CheckSize(v.Spec, client.Spec{}); err != nil && v.In == vmspec.Run { // A replica may run a VM that an earlier release stored.
+		return cfg, usageError{err}
+	}
 	switch err := vmspec.Check(v.Spec, v.In); {
 	case err != nil:
 		return cfg, usageError{err}

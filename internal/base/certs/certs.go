@@ -346,8 +346,27 @@ func loadPair(f files, remedy string) (p pair, err error) {
 	return p, nil
 }
 
+// maxFile bounds a file of certificates or keys. A bundle of all public CAs has about 200 KiB.
+const maxFile = 4 << 20
+
+// ReadFile reads a file of certificates or keys that a user has named.
+func ReadFile(path string) ([]byte, error) { return textfile.Read(path, maxFile) }
+
+// LoadKeyPair is tls.LoadX509KeyPair for files that a user has named.
+func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := ReadFile(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := ReadFile(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
 func read(path, remedy string) ([]byte, error) {
-	b, err := os.ReadFile(path)
+	b, err := ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("%s is missing; %s", path, remedy)

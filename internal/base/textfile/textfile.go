@@ -9,6 +9,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
+	"os"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
@@ -84,4 +87,22 @@ func JSON(b []byte, v any) error {
 		return fmt.Errorf("the file holds a JSON %s", kind.Value)
 	}
 	return err
+}
+
+// Read is os.ReadFile for a path that a user has given, and that may name a disk or a device by mistake.
+func Read(path string, limit int64) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	tooLarge := &fs.PathError{Op: "read", Path: path, Err: fmt.Errorf("the file is larger than the limit of %d MiB", limit>>20)}
+	if info, err := file.Stat(); err == nil && info.Size() > limit {
+		return nil, tooLarge
+	}
+	b, err := io.ReadAll(io.LimitReader(file, limit+1))
+	if int64(len(b)) > limit {
+		return nil, tooLarge
+	}
+	return b, err
 }

@@ -147,7 +147,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, g Grant) {
 		Tell(w, Failf(http.StatusForbidden, "requests from pages of other sites are refused (%w)", err))
 		return
 	}
-	s.mux.ServeHTTP(w, r.WithContext(WithGrant(r.Context(), g)))
+	var h http.Handler = s.mux
+	if g.Role != client.Public { // a stranger's connection may be closed at any time
+		h = Holding(h)
+	}
+	h.ServeHTTP(w, r.WithContext(WithGrant(r.Context(), g)))
 }
 
 // errToken is told of tokens that are of no use any more, and of wrong ones.

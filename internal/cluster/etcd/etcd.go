@@ -46,7 +46,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -60,6 +59,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"tandem/internal/base/certs"
+	"tandem/internal/base/textfile"
 	"tandem/internal/cluster/registry"
 )
 
@@ -89,7 +90,7 @@ type Config struct {
 
 // LoadConfig reads a Config that a node has written.
 func LoadConfig(path string) (cfg Config, err error) {
-	b, err := os.ReadFile(path)
+	b, err := textfile.Read(path, 1<<20)
 	if err != nil {
 		return cfg, fmt.Errorf("etcd: %w; tandem node writes this file", err)
 	}
@@ -161,7 +162,7 @@ func (c *Client) SetEndpoints(list []string) {
 func loadTLS(cfg Config) (*tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
 	if cfg.CA != "" {
-		b, err := os.ReadFile(cfg.CA)
+		b, err := certs.ReadFile(cfg.CA)
 		if err != nil {
 			return nil, fmt.Errorf("etcd's CA: %w", err)
 		}
@@ -171,11 +172,11 @@ func loadTLS(cfg Config) (*tls.Config, error) {
 		}
 	}
 	if cfg.Cert != "" {
-		if _, err := tls.LoadX509KeyPair(cfg.Cert, cfg.Key); err != nil {
+		if _, err := certs.LoadKeyPair(cfg.Cert, cfg.Key); err != nil {
 			return nil, fmt.Errorf("the certificate for etcd: %w", err)
 		}
 		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { // which may be another one by then
-			pair, err := tls.LoadX509KeyPair(cfg.Cert, cfg.Key)
+			pair, err := certs.LoadKeyPair(cfg.Cert, cfg.Key)
 			return &pair, err
 		}
 	}

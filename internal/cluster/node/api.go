@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"tandem/client"
+	"tandem/internal/base/connlimit"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/audit"
 	"tandem/internal/cluster/node/access"
@@ -193,6 +194,7 @@ func (n *Node) serveAPI(ctx context.Context) (end func(answer bool), err error) 
 	}
 	ending, endReads := context.WithCancel(context.Background())
 	local := &http.Server{Handler: readsUntil(ending, s.Local()), ConnContext: api.WithPeer, ReadHeaderTimeout: 5 * time.Second}
+	connlimit.Apply(local, api.MaxConnections)
 	remote, err := n.gate.ServeRemote(ctx, readsUntil(ending, s.Remote()))
 	if err != nil {
 		endReads()
@@ -220,6 +222,9 @@ func (n *Node) metricsHandler() http.Handler {
 	})
 }
 
+// maxScrapers bounds the connections to the metrics' port. Half as many scrapes may be in progress, and each has all metrics in memory.
+const maxScrapers = 64
+
 // serveMetrics serves Prometheus, if an address was given.
 func (n *Node) serveMetrics(ctx context.Context) (*http.Server, error) {
 	if n.local.Metrics == "" {
@@ -230,8 +235,9 @@ func (n *Node) serveMetrics(ctx context.Context) (*http.Server, error) {
 		return nil, fmt.Errorf("--metrics %s: %w; choose an address of this host and a free port", n.local.Metrics, err)
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", n.metricsHandler())
-	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	mux.Handle("GET /metrics", api.Holding(n.metricsHandler()))
+	srv := &http.Server{Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 10 * time.Minute, MaxHeaderBytes: 16 << 10}
+	connlimit.Apply(srv, maxScrapers)
 	n.local.Go(func() { _ = srv.Serve(ln) })
 	return srv, nil
 }

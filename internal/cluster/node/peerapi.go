@@ -60,7 +60,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"GET images/disk-ranges":                     api.Answer(api.WithQuery(n.finder.ImageRanges)),
 	} {
 		method, path, _ := strings.Cut(route, " ")
-		mux.HandleFunc(method+" "+peers.PeerPath+path, n.peers.Known(handler))
+		mux.HandleFunc(method+" "+peers.PeerPath+path, n.peers.Known(api.Holding(handler)))
 	}
 }
 

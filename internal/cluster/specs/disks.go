@@ -14,6 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/world/changes"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
@@ -98,6 +99,9 @@ func PutDisk(s *client.Spec, slot int, disk client.Disk, size uint64) {
 
 // CheckPlace accepts only an NBD address without options.
 func CheckPlace(disk client.Disk) error {
+	if err := vmspec.CheckSize(client.Spec{Disks: []client.Disk{disk}}, client.Spec{}); err != nil {
+		return api.Refuse("%w", err)
+	}
 	if !nbd.IsURL(disk.Address()) || len(disk.Options()) > 0 {
 		return api.Refuse("disk %s: give replicated, or the nbd:// address of an export of a tandem store, without options", disk)
 	}

@@ -112,7 +112,7 @@ func checkClustered(q client.CreateRequest) error {
 	s := q.Spec
 	switch {
 	case !etcd.ValidName(q.Name):
-		return fmt.Errorf("%q is not a valid VM name: use at most 63 letters, digits, '-', '_' and '.'", q.Name)
+		return fmt.Errorf("%.80q is not a valid VM name: use at most 63 letters, digits, '-', '_' and '.'", q.Name)
 	case s.Image == "" && s.Kernel == "" && s.Firmware == "":
 		return errors.New("nothing to boot: give an image, a kernel or firmware")
 	case s.AVX512 && s.Arch != "" && s.Arch != string(image.AMD64):

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"tandem/internal/base/textfile"
@@ -122,6 +121,9 @@ func (p *project) adaptLabels(ctx context.Context, s types.ServiceConfig, model 
 
 // readValues adds the values of a file, which a service names at some keys.
 func (p *project) readValues(ctx context.Context, values types.Mapping, f types.EnvFile, keys ...string) {
+	if p.err != nil {
+		return
+	}
 	raw, err := p.from.ReadFile(ctx, p.resolve(f.Path))
 	if _, enabled := p.Services[keys[1]]; errors.Is(err, fs.ErrNotExist) && (!enabled || !bool(f.Required)) {
 		return
@@ -130,7 +132,7 @@ func (p *project) readValues(ctx context.Context, values types.Mapping, f types.
 		p.refuse(p.at(keys...), "%s: %v: create it, or correct the path", f.Path, err)
 	}
 	if f.Format == "" {
-		more, err := dotenv.UnmarshalBytesWithLookup(textfile.Text(raw), func(name string) (string, bool) {
+		more, err := p.effort.variables(string(textfile.Text(raw)), func(name string) (string, bool) {
 			if value, ok := values[name]; ok {
 				return value, true
 			}
@@ -140,6 +142,9 @@ func (p *project) readValues(ctx context.Context, values types.Mapping, f types.
 			p.refuse(f.Path, "%v: correct the file", err)
 		}
 		return
+	}
+	if !p.effort.spend(fileCost + len(raw)) {
+		p.refuse(f.Path, "%v: correct the file", errVariables)
 	}
 	for line := range strings.Lines(string(textfile.Text(raw))) {
 		name, value, ok := strings.Cut(strings.TrimLeft(strings.TrimRight(line, "\r\n"), " \t"), "=")

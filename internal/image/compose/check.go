@@ -3,6 +3,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -17,6 +18,7 @@ var (
 	// guestDevices need no hardware.
 	guestDevices   = regexp.MustCompile(`^/dev/(fuse|kmsg|log|net|net/tun|null|u?random|zero|full|loop-control|mqueue|hugepages|disk|shm(/.*)?)/?$`)
 	guestPlatforms = regexp.MustCompile(`^(|linux|(linux/)?(amd64|x86[_-]64)(/v\d)?)$`)
+	variableUse    = regexp.MustCompile(`\$\{?(\w+)`)
 )
 
 const noDevice = "a guest gets no device of a host, because that would not survive a failover: remove it, or reach it over the network, as with ser2net"
@@ -57,9 +59,14 @@ func (p *project) checkService(s types.ServiceConfig) {
 
 func (p *project) checkVariables(d *document) {
 	variables := template.ExtractVariables(d.values, nil)
+	firstLines := map[string]int{}
+	for i, line := range strings.Split(string(d.text), "\n") {
+		for _, use := range variableUse.FindAllStringSubmatch(line, -1) {
+			firstLines[use[1]] = cmp.Or(firstLines[use[1]], i+1)
+		}
+	}
 	for _, name := range sorted(variables) {
-		before := regexp.MustCompile(`\$\{?`+regexp.QuoteMeta(name)+`\b`).Split(string(d.text), 2)[0]
-		where := fmt.Sprintf("%s:%d", d.name, 1+strings.Count(before, "\n"))
+		where := fmt.Sprintf("%s:%d", d.name, cmp.Or(firstLines[name], 1))
 		value, set := p.Environment[name]
 		if shell := p.env.shell[name]; shell != "" && shell != value && name != "PWD" {
 			p.warn(where, "the variable %s gets its value from .env, although the shell has another", name)

@@ -19,6 +19,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/template"
 	"go.yaml.in/yaml/v4"
 
+	"tandem/internal/base/sandbox"
 	"tandem/internal/base/textfile"
 	"tandem/internal/image/origin"
 )
@@ -36,7 +37,7 @@ type document struct {
 type documents []*document
 
 // readDocument reads the first of some files that exists.
-func readDocument(ctx context.Context, from *origin.Machine, dir string, names []string) (d *document, first error) {
+func readDocument(ctx context.Context, from *origin.Machine, dir string, names []string, work *effort) (d *document, first error) {
 	here, _ := os.Getwd()
 	for _, name := range names {
 		d = &document{path: from.Resolve(dir, name)}
@@ -45,6 +46,9 @@ func readDocument(ctx context.Context, from *origin.Machine, dir string, names [
 		}
 		raw, err := from.ReadFile(ctx, d.path)
 		if err == nil {
+			if err := tryDocument.Run(ctx, &work.parsing, raw); err != nil {
+				return nil, d.invalid(err)
+			}
 			return d, d.parse(raw)
 		}
 		if err = fmt.Errorf("--compose %s: %w: give the path of a Compose file", d.name, err); !errors.Is(err, fs.ErrNotExist) {
@@ -82,6 +86,9 @@ func (d *document) parse(raw []byte) error {
 func (d *document) invalid(err error) error {
 	if missing, ok := errors.AsType[*template.MissingRequiredError](err); ok {
 		return fmt.Errorf("%s: the variable %s needs a value: set it in .env, beside the Compose file", d.name, missing.Variable)
+	}
+	if errors.Is(err, sandbox.ErrTooMuch) {
+		return fmt.Errorf("%s: reading the project %w: look for include, extends, aliases or variables that repeat each other, and for very long lists or ranges of ports", d.name, err)
 	}
 	return fmt.Errorf("%s: %.600s: correct the file", d.name, origin.OneLine(err.Error()))
 }

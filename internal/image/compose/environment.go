@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"tandem/internal/base/textfile"
@@ -35,7 +34,7 @@ const (
 // loginVariables have their own values in a guest's shell, which come before those in .env.
 var loginVariables = []string{"HOME", "LANG", "LOGNAME", "PATH", "SHELL", "TERM", "USER"}
 
-func (e *environment) read(ctx context.Context, from *origin.Machine, dir string, files []string) error {
+func (e *environment) read(ctx context.Context, from *origin.Machine, dir string, files []string, work *effort) error {
 	*e = environment{file: types.Mapping{}, shell: from.Env, taken: types.Mapping{}}
 	usual := path.Join(dir, dotEnv)
 	if raw, err := from.ReadFile(ctx, usual); err == nil {
@@ -51,7 +50,7 @@ func (e *environment) read(ctx context.Context, from *origin.Machine, dir string
 		}
 		if err == nil {
 			e.text, e.file = e.text+withLineEnd(raw), nil
-			e.file, err = dotenv.UnmarshalWithLookup(e.text, e.lookup)
+			e.file, err = work.variables(e.text, e.lookup)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: correct the file", origin.OneLine(file+": "+err.Error()))

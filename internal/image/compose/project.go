@@ -30,7 +30,8 @@ type project struct {
 	from         *origin.Machine
 	dir, realDir string // there; realDir is without symbolic links
 	documents
-	env environment
+	env    environment
+	effort effort
 
 	input types.ConfigDetails // from which it was parsed
 	how   invocation
@@ -83,7 +84,7 @@ func (p *project) checkFilesExist(ctx context.Context, how invocation) error {
 
 func (p *project) load(ctx context.Context, file string, how invocation) error {
 	logrus.SetOutput(io.Discard) // compose-go's warnings, of which checkVariables has the one that matters
-	if err := p.env.read(ctx, p.from, p.dir, how.envFiles); err != nil {
+	if err := p.env.read(ctx, p.from, p.dir, how.envFiles, &p.effort); err != nil {
 		return err
 	}
 	if err := p.readDocuments(ctx, file, how.files); err != nil {
@@ -130,25 +131,45 @@ func (p *project) parse(ctx context.Context, details types.ConfigDetails, how in
 			err = fmt.Errorf("a value has the wrong type (%v)", r)
 		}
 	}()
-	profiles := strings.Fields(strings.ReplaceAll(p.env.get("COMPOSE_PROFILES"), ",", " "))
+	l := loading{Details: details, Name: cmp.Or(how.name, loader.NormalizeProjectName(path.Base(p.dir)), "compose"), IsNamed: how.name != "",
+		Profiles:    strings.Fields(strings.ReplaceAll(p.env.get("COMPOSE_PROFILES"), ",", " ")),
+		SkipInclude: p.from.IsRemote(), SkipExtends: p.from.IsRemote() && p.merged} // they would read this host's files
+	if err := tryLoading.Run(ctx, &p.effort.parsing, l); err != nil {
+		return err
+	}
 	options := func(o *loader.Options) {
-		o.SetProjectName(cmp.Or(how.name, loader.NormalizeProjectName(path.Base(p.dir)), "compose"), how.name != "")
-		o.ResolvePaths, o.SkipResolveEnvironment, o.SkipResolveLabels, o.Profiles = false, true, true, profiles
-		o.SkipInclude, o.SkipExtends = p.from.IsRemote(), p.from.IsRemote() && p.merged // they would read this host's files
+		l.options(o)
 		o.Interpolate.LookupValue = func(name string) (string, bool) { p.env.get(name); return details.LookupEnv(name) }
 	}
 	if p.model, err = loader.LoadModelWithContext(ctx, details, options); err != nil {
 		return err
 	}
+	if err := checkServices(peek(p.model, "services")); err != nil {
+		return err
+	}
 	for _, name := range how.services {
 		if own, _ := peek(p.model, "services", name)["profiles"].([]any); len(own) > 0 &&
-			!slices.ContainsFunc(profiles, func(on string) bool { return slices.Contains(own, any(on)) }) {
-			profiles = append(profiles, fmt.Sprint(own[0]))
-			p.env.set("COMPOSE_PROFILES", strings.Join(profiles, ","))
+			!slices.ContainsFunc(l.Profiles, func(on string) bool { return slices.Contains(own, any(on)) }) {
+			l.Profiles = append(l.Profiles, fmt.Sprint(own[0]))
+			p.env.set("COMPOSE_PROFILES", strings.Join(l.Profiles, ","))
 		}
 	}
 	p.Project, err = loader.LoadWithContext(ctx, details, options)
 	return err
+}
+
+// loading is all that compose-go's loader needs.
+type loading struct {
+	Details                           types.ConfigDetails
+	Name                              string
+	Profiles                          []string
+	IsNamed, SkipInclude, SkipExtends bool
+}
+
+func (l loading) options(o *loader.Options) {
+	o.SetProjectName(l.Name, l.IsNamed)
+	o.ResolvePaths, o.SkipResolveEnvironment, o.SkipResolveLabels, o.Profiles = false, true, true, l.Profiles
+	o.SkipInclude, o.SkipExtends = l.SkipInclude, l.SkipExtends
 }
 
 // readDocuments reads the files that Compose would read, unless files names them.
@@ -166,8 +187,11 @@ func (p *project) readDocuments(ctx context.Context, file string, files []string
 	if files != nil {
 		choices = slices.Collect(slices.Chunk(files, 1))
 	}
+	if len(choices) > maxDocuments {
+		return fmt.Errorf("the project has %d Compose files, and the limit is %d: merge some, or correct COMPOSE_FILE", len(choices), maxDocuments)
+	}
 	for i, names := range choices {
-		d, err := readDocument(ctx, p.from, p.dir, names)
+		d, err := readDocument(ctx, p.from, p.dir, names, &p.effort)
 		if err == nil {
 			p.documents = append(p.documents, d)
 		} else if i == 0 || files != nil || !errors.Is(err, fs.ErrNotExist) {

@@ -18,10 +18,9 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/net/netutil"
-
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/base/connlimit"
 	"tandem/internal/base/deadpeer"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
@@ -43,9 +42,6 @@ func NewGate(lh *local.Host, rc *records.Records, ps *peers.Peers) *Gate {
 	return &Gate{local: lh, records: rc, peers: ps}
 }
 
-// maxClients bounds the connections from other machines.
-const maxClients = 256
-
 // ServeRemote serves the API and the dashboard over TLS, if an address was given. Until
 // this host is in a cluster nobody gets further than the handshake.
 func (gt *Gate) ServeRemote(ctx context.Context, h http.Handler) (*http.Server, error) {
@@ -56,7 +52,7 @@ func (gt *Gate) ServeRemote(ctx context.Context, h http.Handler) (*http.Server, 
 		return nil, errors.New("--api-cert and --api-key belong together: give both or neither")
 	}
 	if gt.local.APICert != "" {
-		if _, err := tls.LoadX509KeyPair(gt.local.APICert, gt.local.APIKey); err != nil {
+		if _, err := certs.LoadKeyPair(gt.local.APICert, gt.local.APIKey); err != nil {
 			return nil, fmt.Errorf("--api-cert %s, --api-key %s: %w; give PEM files of a certificate and its key", gt.local.APICert, gt.local.APIKey, err)
 		}
 	}
@@ -69,9 +65,8 @@ func (gt *Gate) ServeRemote(ctx context.Context, h http.Handler) (*http.Server, 
 		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			return gt.remoteTLS()
 		}}}
-	gt.local.Go(func() {
-		_ = srv.ServeTLS(netutil.LimitListener(deadpeer.Listener(ln, 2*time.Minute), maxClients), "", "")
-	})
+	connlimit.Apply(srv, api.MaxConnections)
+	gt.local.Go(func() { _ = srv.ServeTLS(deadpeer.Listener(ln, 2*time.Minute), "", "") })
 	gt.local.Log.Info("serving the API and the dashboard", "url", "https://"+ln.Addr().String()+"/")
 	return srv, nil
 }
@@ -80,7 +75,7 @@ func (gt *Gate) ServeRemote(ctx context.Context, h http.Handler) (*http.Server, 
 func (gt *Gate) remoteTLS() (*tls.Config, error) {
 	pair, pool, err := certs.Load(filepath.Join(gt.local.State, local.PKIDir), local.HostPair)
 	if err == nil && gt.local.APICert != "" {
-		pair, err = tls.LoadX509KeyPair(gt.local.APICert, gt.local.APIKey)
+		pair, err = certs.LoadKeyPair(gt.local.APICert, gt.local.APIKey)
 	}
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@
 package local
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,9 +18,11 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/certs"
 	"tandem/internal/base/release"
 	"tandem/internal/base/testhook"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/vmspec"
 )
 
 // Files in the node's state folder.
@@ -182,7 +185,7 @@ func (s *Settings) Share(state string) error {
 		if *f.path == "" {
 			continue
 		}
-		b, err := os.ReadFile(*f.path)
+		b, err := certs.ReadFile(*f.path)
 		if err != nil {
 			return err
 		}
@@ -221,13 +224,14 @@ func (s *Settings) Record() client.Node {
 // Check validates what an operator gave.
 func (s *Settings) Check() error {
 	if !etcd.ValidName(s.Name) {
-		return fmt.Errorf("%q is not a valid node name: use at most 63 letters, digits, '-', '_' and '.'", s.Name)
+		return fmt.Errorf("%.80q is not a valid node name: use at most 63 letters, digits, '-', '_' and '.'", s.Name)
 	}
 	if ip := net.ParseIP(s.Address); ip == nil || ip.IsUnspecified() {
-		return fmt.Errorf("address %q: give an IP address of this host that the other hosts can reach", s.Address)
+		return fmt.Errorf("address %.80q: give an IP address of this host that the other hosts can reach", s.Address)
 	}
 	if s.Port < 1 || s.Port > 65533 {
 		return fmt.Errorf("port %d: choose 1 to 65533", s.Port)
 	}
-	return nil
+	return cmp.Or(vmspec.CheckValues("--domain", []string{s.Domain}, nil, vmspec.MaxName),
+		vmspec.CheckValues("--label", s.Labels, nil, vmspec.MaxName), vmspec.CheckValues("--etcd", s.URLs, nil, vmspec.MaxValue))
 }

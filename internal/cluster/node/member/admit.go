@@ -18,6 +18,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/base/connlimit"
 	"tandem/internal/base/release"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
@@ -89,6 +90,9 @@ func (ad *Admitter) joinTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequestClientCert}, nil
 }
 
+// maxPeerConnections leaves room for the daemons' own requests beside those that they pass on for their clients.
+const maxPeerConnections = 4 * api.MaxConnections
+
 // ServeJoins admits hosts that know the secret of a join token, and serves the other daemons, until ctx ends.
 func (ad *Admitter) ServeJoins(ctx context.Context, addr string, serveMachines func(*http.ServeMux)) {
 	mux, connected := http.NewServeMux(), http.NewServeMux()
@@ -102,9 +106,10 @@ func (ad *Admitter) ServeJoins(ctx context.Context, addr string, serveMachines f
 		}
 		connected.ServeHTTP(w, r)
 	})
-	srv := &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(ad.local.Log.Handler(), slog.LevelDebug),
+	srv := &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(ad.local.Log.Handler(), slog.LevelDebug),
 		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){}, // HTTP/1.1 only, which can be upgraded
 		TLSConfig:    &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: ad.joinTLS}}
+	connlimit.Apply(srv, maxPeerConnections)
 	ad.local.Go(func() {
 		ln, err := ad.local.Listen(ctx, addr)
 		if err != nil {
@@ -115,6 +120,9 @@ func (ad *Admitter) ServeJoins(ctx context.Context, addr string, serveMachines f
 	})
 	context.AfterFunc(ctx, func() { srv.Close() })
 }
+
+// maxMachines bounds the servers and witnesses of a cluster, each of which keeps connections to all others.
+const maxMachines = 256
 
 // admitTime is how long an admission waits for etcd. It is shorter than askTime, so that the joining host gets the reason for a
 // failure before its own request times out.
@@ -167,6 +175,9 @@ func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admiss
 	}
 	if _, is := s.Node(q.Name); is {
 		return a, fmt.Errorf("there is a node %s already: choose another name, or run tandem cluster remove %s first", q.Name, q.Name)
+	}
+	if len(s.Nodes) >= maxMachines {
+		return a, fmt.Errorf("the cluster has %d machines, and the limit is %d: run tandem cluster remove for those that are gone, or create another cluster", len(s.Nodes), maxMachines)
 	}
 	var list []etcd.Member
 	if ad.records.Settings().Embedded {

@@ -3,6 +3,7 @@
 package vms
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -39,6 +40,9 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 	v := client.VM{Name: q.Name, Revision: 1, Asked: 1, FT: old.FT, Made: time.Now().UTC(), Spec: old.Spec}
 	if q.FT != nil {
 		v.FT = *q.FT
+	}
+	if err := checkGiven(q.Disks, q.Networks, *cmp.Or(q.Append, new("")), old.Spec); err != nil {
+		return client.VM{}, err
 	}
 	warnings := specs.MakeSecond(&v, old.Name, q.Networks)
 	if q.Append != nil {
@@ -102,6 +106,18 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 		made.DropUnused(ctx, cr.records.Newest(), v)
 	}
 	return v, err
+}
+
+// checkGiven checks the size of the settings that a request gives a copy of a VM. The copy inherits the others, whatever their size.
+func checkGiven(disks []client.Disk, networks []string, commandLine string, original client.Spec) error {
+	given := client.Spec{Disks: disks, Append: commandLine}
+	if len(networks) > 0 {
+		given.SetNetworks(networks)
+	}
+	if err := vmspec.CheckSize(given, original); err != nil {
+		return api.Fail(http.StatusBadRequest, err)
+	}
+	return nil
 }
 
 // cloneDisks gives a clone disks of its own, and returns the slots that must be filled. It skips empty drives, read-only disks and

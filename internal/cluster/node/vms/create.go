@@ -72,6 +72,9 @@ func NewCreator(p Parts) *Creator {
 
 // Create creates a VM. For a dry run it returns where the VM would start.
 func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, error) {
+	if err := vmspec.CheckSize(q.Spec, client.Spec{}); err != nil {
+		return nil, api.Fail(http.StatusBadRequest, err)
+	}
 	if err := specs.CheckNew(q); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 )
 
@@ -27,7 +28,7 @@ func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (cl
 	}
 	was := v.Spec
 	v.Spec.Image, v.Spec.Arch = cmp.Or(q.Image, was.Image), ""
-	if err := specs.CheckStored(client.CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
+	if err := cmp.Or(vmspec.CheckSize(v.Spec, was), specs.CheckStored(client.CreateRequest{Name: v.Name, Spec: v.Spec})); err != nil {
 		return client.VM{}, api.Fail(http.StatusBadRequest, err)
 	}
 	specs.DropDisc(&v.Spec) // The disc is not pinned again, because its file may be gone.

@@ -66,6 +66,9 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := vmspec.Apply(q.Settings, &v.Spec, off); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
+	if err := vmspec.CheckSize(v.Spec, was); err != nil {
+		return api.Fail(http.StatusBadRequest, err)
+	}
 	specs.AssignPrivate(s, v)
 	if q.Settings["labels"] != nil {
 		v.Spec.Labels = append(v.Spec.OperatorLabels(), was.OwnLabels()...)

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/controller"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// wantRefusal checks that an error is one short line that names a limit.
+func wantRefusal(t *testing.T, what string, err error, limit int) {
+	t.Helper()
+	if err == nil || len(err.Error()) > 200 || !strings.Contains(err.Error(), fmt.Sprint("at most ", limit)) {
+		t.Errorf("%s: %.300v", what, err)
+	}
+}
+
+// Every request that gives a VM settings refuses those that are too large. A VM that an earlier release stored with such settings
+// can still be changed, restored and cloned.
+func TestLargeSettings(t *testing.T) {
+	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
+		ctx, long := d.Context(), strings.Repeat("x", 100_000)
+		old := client.VM{Name: "old", Made: time.Now(), Revision: 1, Spec: client.Spec{Kernel: "/kernel", CPUs: 1, Memory: 64 << 20,
+			Append: long, Host: long, Labels: []string{long, "ssd"}, Groups: slices.Repeat([]string{"web"}, 300)}}
+		d.must(d.other.CreateVM(ctx, d.load(), old, registry.Secrets{}))
+		set := func(field string, value any) error {
+			text, _ := json.Marshal(value)
+			_, err := d.editor.Change(ctx, "old", client.VMChange{Settings: client.Changes{field: text}})
+			return err
+		}
+		_, err := d.creator.Create(ctx, client.CreateRequest{Name: "new", Spec: old.Spec})
+		wantRefusal(d.T, "create", err, vmspec.MaxValue)
+		_, err = d.creator.Clone(ctx, "old", client.CloneRequest{Name: "new", Append: new(long + "y")})
+		wantRefusal(d.T, "clone", err, vmspec.MaxValue)
+		_, err = d.editor.Pin(ctx, "old", client.PinRequest{Image: long})
+		wantRefusal(d.T, "pin", err, vmspec.MaxValue)
+		wantRefusal(d.T, "a label", set("labels", []string{long + "y"}), vmspec.MaxName)
+		wantRefusal(d.T, "more groups", set("groups", append(old.Spec.Groups, "db")), vmspec.MaxValues)
+
+		d.must(errors.Join(set("cpus", 2), set("labels", []string{long}), set("groups", old.Spec.Groups[1:]), set("append", "quiet")))
+		old.Name = "restored"
+		_, err = d.creator.Restore(ctx, client.RestoreRequest{VM: &old})
+		d.must(err)
+		_, err = d.creator.Clone(ctx, "restored", client.CloneRequest{Name: "clone"})
+		d.must(err)
+	})
+}
+
+// Clients that only keep their connections open lock nobody out of a daemon's listeners: their oldest connection is closed.
+func TestIdleClientsGiveWay(t *testing.T) {
+	dir, err := os.MkdirTemp("", "tdm")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	port, run := ports(t, 1), filepath.Join(dir, "r")
+	metrics := fmt.Sprint("127.0.0.1:", port)
+	n, err := New(local.Options{State: filepath.Join(dir, "s"), Run: run, Metrics: metrics, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan error, 1)
+	go func() { done <- n.Run(t.Context()) }()
+	t.Cleanup(func() { <-done })
+	for _, l := range []struct {
+		network, address, path string
+		limit                  int
+	}{{"unix", filepath.Join(run, client.Socket), "/v1/info", api.MaxConnections}, {"tcp", metrics, "/nothing", maxScrapers}} {
+		ask := func() (net.Conn, error) {
+			c, err := net.Dial(l.network, l.address)
+			if err != nil {
+				return nil, err
+			}
+			t.Cleanup(func() { c.Close() })
+			c.SetDeadline(time.Now().Add(5 * time.Minute))
+			fmt.Fprintf(c, "%s %s HTTP/1.1\r\nHost: localhost\r\n\r\n", http.MethodGet, l.path)
+			_, err = c.Read(make([]byte, 1))
+			return c, err
+		}
+		var oldest net.Conn
+		recordstest.Eventually(t, "the daemon answers", func() bool { oldest, err = ask(); return err == nil })
+		for range l.limit {
+			if _, err := ask(); err != nil {
+				t.Fatal(l.address, err)
+			}
+		}
+		for err = nil; err == nil; {
+			_, err = oldest.Read(make([]byte, 4096))
+		}
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%s keeps more than %d connections", l.address, l.limit)
+		}
+	}
+}
