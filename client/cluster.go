@@ -179,6 +179,14 @@ type Info struct {
 	TwoServers bool `json:"two_servers,omitempty"`
 
 	Advice *Advice `json:"advice,omitempty"` // what to do first, if a VM is down or this host has no quorum
+	// Summary is absent while the daemon starts, and for a token that is limited to some VMs.
+	Summary *Summary `json:"summary,omitempty"`
+}
+
+// Summary is the first line of tandem status.
+type Summary struct {
+	Severity Severity `json:"severity" jsonschema:"enum=info,enum=warning,enum=critical,enum=unknown"`
+	Text     string   `json:"text"`
 }
 
 // BackupVersion is of the file. New fields are optional.

@@ -22,12 +22,14 @@ type Event struct {
 	To   string `json:"to,omitempty"`   // and the one that it has entered
 	Peer string `json:"peer,omitempty"` // the host of the backup that an event of the kind follower is about
 	// Of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset,
-	// shutdown or test-failover; of trouble: snapshot-failed; of an action: cold-restart.
+	// shutdown or test-failover; of trouble: snapshot-failed or not-tested; of an action: cold-restart.
 	Cause  string `json:"cause,omitempty"`
 	Detail string `json:"detail,omitempty"` // the part of the text that says why the state has changed
 
 	// PauseMillis is how long clients were not answered, in the event that ends a failover, a move or the loss of a backup.
 	PauseMillis int64 `json:"pause_ms,omitempty"`
+	// Planned says of a change to the state Live that somebody has asked for it, by a migration or a test of the failover.
+	Planned bool `json:"planned,omitempty"`
 }
 
 // APIToken is what is kept of a token of the HTTP API: no secret.

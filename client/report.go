@@ -26,6 +26,8 @@ type Availability struct {
 	Pauses  []Pause     `json:"pauses"`
 	// UnlistedPauses counts those that did not fit into their day's record.
 	UnlistedPauses int `json:"unlisted_pauses,omitempty"`
+	TimesDown      int `json:"times_down,omitempty"`      // the outages in which it was down
+	Spared         int `json:"failures_spared,omitempty"` // the unplanned pauses outside an outage
 }
 
 // ServiceState says how a VM has spent a moment.
@@ -65,6 +67,7 @@ type Outage struct {
 	Seconds float64      `json:"seconds"`          // less than its length if it stands for several short outages
 	Causes  []Cause      `json:"causes,omitempty"` // kinds of conditions or of pauses, `copies-lost` or `intermittent`
 	Ongoing bool         `json:"ongoing,omitempty"`
+	Text    string       `json:"text,omitempty"` // its state and its causes, for people
 }
 
 // Cause says why a VM was down. It is the kind of a condition, of a Pause, or one of the following.
@@ -83,6 +86,8 @@ type Pause struct {
 	Host         string    `json:"host"`                   // on which the VM continued
 	Milliseconds int64     `json:"milliseconds,omitempty"` // a copy of a release before 0.8 does not measure them
 	InOutage     bool      `json:"in_outage,omitempty"`    // the VM counts as down during it, so its clients were not spared
+	Planned      bool      `json:"planned,omitempty"`      // a move or a test, and no failure
+	Text         string    `json:"text,omitempty"`         // what has happened, for people
 }
 
 // PauseKind says what a VM has paused for.

@@ -42,6 +42,9 @@ type Task struct {
 	Result json.RawMessage `json:"result,omitempty"`
 }
 
+// PhaseOpen is the phase of an archive-fetch that does no work, and only keeps a moment's files open for the next request.
+const PhaseOpen = "open"
+
 // TaskKind says what a task does.
 type TaskKind string
 

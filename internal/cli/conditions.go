@@ -11,7 +11,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
-	"tandem/internal/cluster/judge"
 )
 
 // lineWidth is where the lines about a condition are wrapped.
@@ -72,16 +71,4 @@ func describeConditions(w io.Writer, v client.VMInfo, now time.Time) {
 			fmt.Fprintf(w, "remedy\t%s\n", advice)
 		}
 	}
-}
-
-// clusterConditions returns the cluster's conditions. If the command has discarded them as outdated, it derives them from the components.
-func clusterConditions(info client.Info) client.Conditions {
-	if info.Conditions != nil {
-		return info.Conditions
-	}
-	found := judge.ComponentRule(info.Health)
-	if info.Trouble != "" {
-		found = append(found, condition.Finding{Kind: condition.NoQuorum, Summary: "etcd is down", Evidence: info.Trouble, Component: client.KindEtcd})
-	}
-	return condition.List("", found)
 }

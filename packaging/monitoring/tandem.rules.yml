@@ -69,7 +69,7 @@ groups:
           summary: "{{ $labels.vm }} has only one of its two backups"
           description: "The VM would survive the loss of one copy, but not of two. tandem ft status {{ $labels.vm }} says why."
       - alert: TandemFailover
-        expr: sum by (vm) (increase(tandem_failovers_total[10m])) > 0
+        expr: sum by (vm) (increase(tandem_unplanned_failovers_total[10m])) > 0
         labels: {severity: info}
         annotations:
           runbook_url: "{{ $externalLabels.dashboard_url }}/manual/guide/operations.html#failures-with-two-servers-and-a-witness"

@@ -15,7 +15,7 @@ tests:
       - {series: 'tandem_protected{vm="web", instance="a"}', values: 1x10 stale}
       - {series: 'tandem_protected{vm="web", instance="b"}', values: _x11 0x28}
       - {series: 'tandem_protected{vm="batch", instance="c"}', values: 0x40}
-      - {series: 'tandem_failovers_total{vm="web", instance="b"}', values: 0x10 1x29}
+      - {series: 'tandem_unplanned_failovers_total{vm="web", instance="b"}', values: 0x10 1x29}
       - {series: 'tandem_host_up{host="a", instance="b"}', values: 1x10 0x29}
       - {series: 'tandem_host_up{host="b", instance="b"}', values: 1x40}
       - {series: 'tandem_cluster_followed{instance="b"}', values: 1x40}

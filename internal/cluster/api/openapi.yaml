@@ -646,6 +646,25 @@ paths:
       description: The last 200 events. Each outage has one at its start and one at its end.
       responses:
         "200": {description: The events, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Event"}}}}}
+  /v1/incidents:
+    get:
+      tags: [vms]
+      summary: List the ten newest outages, crashes and restarts, and count the unplanned failovers of the last day
+      responses:
+        "200": {description: The incidents, content: {application/json: {schema: {$ref: "#/components/schemas/Incidents"}}}}
+  /v1/deleted-vms:
+    get:
+      tags: [vms]
+      summary: List the names of the deleted VMs that still have snapshots
+      responses:
+        "200": {description: The names, content: {application/json: {schema: {type: array, items: {type: string}}}}}
+  /v1/vms/{name}/incidents:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [vms]
+      summary: Show what a VM's events amount to, which is where it ran, when it was protected, and its incidents
+      responses:
+        "200": {description: The VM's past, content: {application/json: {schema: {$ref: "#/components/schemas/VMPast"}}}}
   /v1/vms/{name}/events:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:

@@ -152,6 +152,8 @@
         "outages": {"items":{"$ref":"#/components/schemas/Outage"},"type":"array"}
         "pauses": {"items":{"$ref":"#/components/schemas/Pause"},"type":"array"}
         "unlisted_pauses": {"type":"integer","description":"UnlistedPauses counts those that did not fit into their day's record."}
+        "times_down": {"type":"integer","description":"the outages in which it was down"}
+        "failures_spared": {"type":"integer","description":"the unplanned pauses outside an outage"}
     Backup:
       type: object
       description: "Backup is a cluster in a file."
@@ -363,9 +365,10 @@
         "from": {"type":"string","description":"the state that a copy has left"}
         "to": {"type":"string","description":"and the one that it has entered"}
         "peer": {"type":"string","description":"the host of the backup that an event of the kind follower is about"}
-        "cause": {"type":"string","description":"Of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset, shutdown or test-failover; of trouble: snapshot-failed; of an action: cold-restart."}
+        "cause": {"type":"string","description":"Of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset, shutdown or test-failover; of trouble: snapshot-failed or not-tested; of an action: cold-restart."}
         "detail": {"type":"string","description":"the part of the text that says why the state has changed"}
         "pause_ms": {"type":"integer","format":"int64","description":"PauseMillis is how long clients were not answered, in the event that ends a failover, a move or the loss of a backup."}
+        "planned": {"type":"boolean","description":"Planned says of a change to the state Live that somebody has asked for it, by a migration or a test of the failover."}
     FileVersion:
       type: object
       description: "FileVersion is what a guest's disks have at a path from a time on."
@@ -542,6 +545,25 @@
         "network": {"type":"string","description":"The network of the VM that was created."}
         "warnings": {"items":{"type":"string"},"type":"array","description":"for people"}
         "more_networks": {"items":{"type":"string"},"type":"array","description":"of the created VM's cards after the first"}
+    Incident:
+      type: object
+      description: "Incident is something that an operator would want to know of afterwards."
+      required: ["time","kind","text"]
+      properties:
+        "time": {"type":"string","format":"date-time"}
+        "kind": {"type":"string","enum":["failover","test-failover","move","backup-lost","outage","restart","reboot","reset","crash","divergence"]}
+        "planned": {"type":"boolean","description":"somebody has asked for it"}
+        "text": {"type":"string","description":"what has happened, for people"}
+        "why": {"type":"string"}
+        "pause_ms": {"type":"integer","format":"int64","description":"how long clients were not answered"}
+        "ended": {"type":"string","format":"date-time","description":"of an outage; absent while it lasts"}
+    Incidents:
+      type: object
+      description: "Incidents are those of the whole cluster."
+      required: ["newest","failovers"]
+      properties:
+        "newest": {"items":{"$ref":"#/components/schemas/Incident"},"type":"array","description":"outages, crashes and restarts, the oldest first"}
+        "failovers": {"type":"integer","description":"the unplanned ones of the last 24 hours"}
     Info:
       type: object
       description: "Info is the daemon itself."
@@ -557,6 +579,7 @@
         "conditions": {"items":{"$ref":"#/components/schemas/Condition"},"description":"of the cluster, without those of VMs; null outside a cluster","type":["array","null"]}
         "two_servers": {"type":"boolean","description":"TwoServers says that the cluster has a tie-breaker and no witness, so its VMs are paired at best."}
         "advice": {"$ref":"#/components/schemas/Advice","description":"what to do first, if a VM is down or this host has no quorum"}
+        "summary": {"$ref":"#/components/schemas/Summary","description":"Summary is absent while the daemon starts, and for a token that is limited to some VMs."}
     InitRequest:
       type: object
       description: "InitRequest makes this host the first of a cluster."
@@ -741,6 +764,7 @@
         "seconds": {"type":"number","description":"less than its length if it stands for several short outages"}
         "causes": {"items":{"type":"string"},"type":"array","description":"kinds of conditions or of pauses, `copies-lost` or `intermittent`"}
         "ongoing": {"type":"boolean"}
+        "text": {"type":"string","description":"its state and its causes, for people"}
     OutagesRequest:
       type: object
       description: "OutagesRequest restores a part of a VM's record of outages."
@@ -766,6 +790,15 @@
         "host": {"type":"string","description":"on which the VM continued"}
         "milliseconds": {"type":"integer","format":"int64","description":"a copy of a release before 0.8 does not measure them"}
         "in_outage": {"type":"boolean","description":"the VM counts as down during it, so its clients were not spared"}
+        "planned": {"type":"boolean","description":"a move or a test, and no failure"}
+        "text": {"type":"string","description":"what has happened, for people"}
+    Period:
+      type: object
+      description: "Period is a stretch of time."
+      required: ["from"]
+      properties:
+        "from": {"type":"string","format":"date-time"}
+        "to": {"type":"string","format":"date-time","description":"absent while it lasts"}
     Pins:
       type: object
       description: "Pins identify the files that a VM boots by their SHA-256, in hex."
@@ -1108,6 +1141,13 @@
         "bases": {"type":"integer"}
         "branch": {"type":"string"}
         "continues": {"$ref":"#/components/schemas/Moment","description":"after a rewind or a restore"}
+    Summary:
+      type: object
+      description: "Summary is the first line of tandem status."
+      required: ["severity","text"]
+      properties:
+        "severity": {"type":"string","enum":["info","warning","critical","unknown"]}
+        "text": {"type":"string"}
     Task:
       type: object
       description: "Task is long work of a cluster, under way or ended."
@@ -1140,6 +1180,15 @@
       required: ["template"]
       properties:
         "template": {"type":"boolean"}
+    Tenure:
+      type: object
+      description: "Tenure is the time in which one host ran a VM's primary in one epoch."
+      required: ["from","host","epoch"]
+      properties:
+        "from": {"type":"string","format":"date-time"}
+        "to": {"type":"string","format":"date-time","description":"absent while it lasts"}
+        "host": {"type":"string"}
+        "epoch": {"type":"integer","format":"int64"}
     Tick:
       type: object
       description: "Tick is what the stream says about every second."
@@ -1261,9 +1310,10 @@
         "from": {"type":"string","description":"the state that a copy has left"}
         "to": {"type":"string","description":"and the one that it has entered"}
         "peer": {"type":"string","description":"the host of the backup that an event of the kind follower is about"}
-        "cause": {"type":"string","description":"Of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset, shutdown or test-failover; of trouble: snapshot-failed; of an action: cold-restart."}
+        "cause": {"type":"string","description":"Of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset, shutdown or test-failover; of trouble: snapshot-failed or not-tested; of an action: cold-restart."}
         "detail": {"type":"string","description":"the part of the text that says why the state has changed"}
         "pause_ms": {"type":"integer","format":"int64","description":"PauseMillis is how long clients were not answered, in the event that ends a failover, a move or the loss of a backup."}
+        "planned": {"type":"boolean","description":"Planned says of a change to the state Live that somebody has asked for it, by a migration or a test of the failover."}
     VMOutcome:
       type: object
       description: "VMOutcome is the outcome for one VM."
@@ -1272,6 +1322,14 @@
         "vm": {"type":"string"}
         "outcome": {"type":"string","enum":["shut down","powered off","moved","fails over","still running","address not moved"]}
         "error": {"type":"string"}
+    VMPast:
+      type: object
+      description: "VMPast is what a VM's events amount to."
+      required: ["primaries","protected","incidents"]
+      properties:
+        "primaries": {"items":{"$ref":"#/components/schemas/Tenure"},"type":"array"}
+        "protected": {"items":{"$ref":"#/components/schemas/Period"},"type":"array"}
+        "incidents": {"items":{"$ref":"#/components/schemas/Incident"},"type":"array"}
     Verification:
       type: object
       description: "Verification is the schedule by which a VM's replicated disks are verified, and the outcome."

@@ -19,6 +19,9 @@ type Command struct {
 // anyArgument does not match a request that was denied before its arguments were read.
 const anyArgument = "*"
 
+// transport are the arguments that a client adds by itself, and whose names say nothing to people. The entry's request still has them.
+var transport = []string{"escaped=*", "task=*", "spec=*", "from_image=*"}
+
 // Commands is a table in which the first row that matches counts.
 type Commands []Command
 
@@ -55,7 +58,7 @@ func (table Commands) Of(request string) string {
 		if hasFlag {
 			text += " --" + flag
 		}
-		if rest := slices.DeleteFunc(arguments, func(a string) bool { return a == c.Argument }); len(rest) > 0 {
+		if rest := slices.DeleteFunc(arguments, func(a string) bool { return a == c.Argument || slices.Contains(transport, a) }); len(rest) > 0 {
 			text += " (" + strings.Join(rest, " ") + ")"
 		}
 		return text

@@ -23,6 +23,7 @@ func TestCommandOf(t *testing.T) {
 		"PATCH /v1/nodes/a evacuation=force":              "cluster evacuate a --force",
 		"POST /v1/vms/db/snapshots/20270104/restore":      "snapshot restore db 20270104",
 		"PATCH /v1/nodes/a cordoned=true":                 "",
+		"PATCH /v1/vms/db escaped=* key=*":                "set db (key=*)",
 		"POST /v1/session":                                "",
 		"POST /v1/vms/db/nothing":                         "",
 		"":                                                "",

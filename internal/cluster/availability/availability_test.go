@@ -84,7 +84,8 @@ func TestReport(t *testing.T) {
 	crash, boot := span(30*hour, 30*hour+10, client.StateDown, Seen), span(30*hour+10, 30*hour+60, client.StateDown, Inferred)
 	crash.Cause, boot.Cause = "guest-crashed", "guest-starting"
 	all := Account{Spans: Timeline{}.Paint(crash, boot, span(12*hour, 30*hour, client.StateServed, Seen), span(30*hour+60, 40*hour, client.StateServed, Seen), span(41*hour, 45*hour, client.StateOff, Seen)),
-		Pauses: []Pause{{start + 13*hour*Second, client.PauseFailover, "b", 2, 340}, {start + 14*hour*Second, client.PauseFailover, "a", 3, 17 * Second}, {start + 15*hour*Second, client.PauseMove, "b", 4, 12}}}
+		Pauses: []Pause{{start + 13*hour*Second, client.PauseFailover, "b", 2, 340, false}, {start + 14*hour*Second, client.PauseFailover, "a", 3, 17 * Second, false},
+			{start + 15*hour*Second, client.PauseMove, "b", 4, 12, false}}}
 	from := time.Date(2027, 1, 1, 0, 0, 0, 0, time.FixedZone("", 2*hour))
 	to, days := from.AddDate(0, 0, 2), all.Days()
 	r := client.Report{From: from, To: to, VMs: []client.Availability{RecordOf(days[0], days).Report("db", from, to, true)}}
@@ -141,4 +142,19 @@ func FuzzDays(f *testing.F) {
 			t.Errorf("a day has %+v", s)
 		}
 	})
+}
+
+// A test of the failover is listed as planned, and is no failure that clients were spared, also if another server's account lacks the mark.
+func TestPlannedPause(t *testing.T) {
+	test := Pause{At: start + 60*Second, Kind: client.PauseFailover, Host: "b", Epoch: 2, Length: 20, Test: true}
+	unmarked, loss := test, Pause{At: start + 90*Second, Kind: client.PauseBackupLost, Host: "b", Epoch: 3, Length: 2 * Second}
+	unmarked.Test = false
+	record := RecordOf(Day{}, nil, Account{Spans: Timeline{span(0, 100, client.StateServed, Seen)}, Pauses: []Pause{unmarked, loss}}, Account{Pauses: []Pause{test}})
+	a := record.Report("db", Midnight(start).In(time.UTC), (start + 100*Second).In(time.UTC), true)
+	if p := a.Pauses[0]; len(a.Pauses) != 2 || !p.Planned || p.Text != "it failed over to b in a planned test" || a.Spared != 0 {
+		t.Errorf("%d were spared, of %+v", a.Spared, a.Pauses)
+	}
+	if a.TimesDown != 1 || a.Outages[0].Text != "down: it paused after it lost a backup" {
+		t.Errorf("%d outages: %+v", a.TimesDown, a.Outages)
+	}
 }

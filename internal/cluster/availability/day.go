@@ -33,14 +33,17 @@ type Pause struct {
 	Host   string           `json:"host"`
 	Epoch  uint64           `json:"epoch"` // the epoch that began with the pause, which identifies it
 	Length Millis           `json:"length,omitempty"`
+	Test   bool             `json:"test,omitempty"` // somebody has asked for this failover
 }
 
 // With adds what another account knows.
 func (a Account) With(other Account) Account {
 	a.Spans, a.Pauses, a.Unlisted = a.Spans.Paint(other.Spans...), slices.Clone(a.Pauses), max(a.Unlisted, other.Unlisted)
 	for _, p := range other.Pauses {
-		if !slices.ContainsFunc(a.Pauses, func(q Pause) bool { return q.Epoch == p.Epoch && q.Kind == p.Kind }) {
+		if at := slices.IndexFunc(a.Pauses, func(q Pause) bool { return q.Epoch == p.Epoch && q.Kind == p.Kind }); at < 0 {
 			a.Pauses = append(a.Pauses, p)
+		} else if p.Test { // release 0.10 drops that field
+			a.Pauses[at].Test = true
 		}
 	}
 	slices.SortStableFunc(a.Pauses, func(p, q Pause) int { return cmp.Compare(p.At, q.At) })

@@ -73,9 +73,15 @@ func (r Record) Report(vm string, from, to time.Time, present bool) client.Avail
 	for _, p := range r.Pauses {
 		if MillisOf(from) <= p.At && p.At < end {
 			isDown := slices.ContainsFunc(r.Spans.outages(p.At-max(p.Length, 1), p.At, zone), func(o client.Outage) bool { return o.State == client.StateDown })
-			a.Pauses = append(a.Pauses, client.Pause{Time: p.At.In(zone), Kind: p.Kind, Host: p.Host, Milliseconds: int64(p.Length), InOutage: isDown})
+			pause := client.Pause{Time: p.At.In(zone), Kind: p.Kind, Host: p.Host, Milliseconds: int64(p.Length), InOutage: isDown, Planned: p.Test || p.Kind == client.PauseMove}
+			pause.Text = describePause(pause)
+			a.Pauses = append(a.Pauses, pause)
 		}
 	}
+	for at, o := range a.Outages {
+		a.Outages[at].Text = describeOutage(o, explainCause)
+	}
+	a.TimesDown, a.Spared = Count(a)
 	return a
 }
 

@@ -3,6 +3,7 @@
 package availability
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 )
 
 // Text is a report for people. Of each VM's outages and pauses, it lists only the newest, up to the number most.
@@ -38,19 +40,19 @@ func Text(r client.Report, most int) string {
 		}
 		rows = nil
 		for _, o := range a.Outages {
-			rows = append(rows, fmt.Sprintf("  %s\t%s\t%s", o.From.Format(time.DateTime), length(o.Seconds), describeOutage(o)))
+			rows = append(rows, fmt.Sprintf("  %s\t%s\t%s", o.From.Format(time.DateTime), length(o.Seconds), describeOutage(o, nameCause)))
 		}
 		writeList(&b, a.VM+" was down or unobserved:", rows, most, 0)
 		rows = nil
 		for _, p := range a.Pauses {
-			rows = append(rows, fmt.Sprintf("  %s\t%s\t%s", p.Time.Format(time.DateTime), lengthOfPause(p), fmt.Sprintf(pauseTexts[p.Kind], p.Host)))
+			rows = append(rows, fmt.Sprintf("  %s\t%s\t%s", p.Time.Format(time.DateTime), lengthOfPause(p), describePause(p)))
 		}
 		writeList(&b, a.VM+" paused, and kept its connections:", rows, most, a.UnlistedPauses)
 	}
 	return b.String()
 }
 
-// Count returns how often a VM was down, and how many failures of a copy it has survived without an outage.
+// Count returns how often a VM was down, and how many failures of a copy it has survived without an outage. A test is no failure.
 func Count(a client.Availability) (outages, spared int) {
 	for _, o := range a.Outages {
 		if o.State == client.StateDown {
@@ -58,7 +60,7 @@ func Count(a client.Availability) (outages, spared int) {
 		}
 	}
 	for _, p := range a.Pauses {
-		if p.Kind != client.PauseMove && !p.InOutage {
+		if p.Kind != client.PauseMove && !p.Planned && !p.InOutage {
 			spared++
 		}
 	}
@@ -69,6 +71,13 @@ var pauseTexts = map[client.PauseKind]string{
 	client.PauseFailover:   "it lost its primary, and failed over to %s",
 	client.PauseBackupLost: "it lost a backup, and continued on %s",
 	client.PauseMove:       "it moved to %s",
+}
+
+func describePause(p client.Pause) string {
+	if p.Planned && p.Kind == client.PauseFailover {
+		return "it failed over to " + p.Host + " in a planned test"
+	}
+	return fmt.Sprintf(pauseTexts[p.Kind], p.Host)
 }
 
 func writeTable(b *strings.Builder, rows []string) {
@@ -89,8 +98,8 @@ func writeList(b *strings.Builder, title string, rows []string, most, unlisted i
 	}
 }
 
-func describeOutage(o client.Outage) string {
-	text := "down: " + joinCauses(o.Causes, ", then ")
+func describeOutage(o client.Outage, word func(client.Cause) string) string {
+	text := "down: " + joinCauses(o.Causes, word, ", then ")
 	if o.State == client.StateUnobserved {
 		text = "unobserved: no server could test it"
 	}
@@ -100,12 +109,32 @@ func describeOutage(o client.Outage) string {
 	return text
 }
 
-func joinCauses(causes []client.Cause, between string) string {
+func joinCauses(causes []client.Cause, word func(client.Cause) string, between string) string {
 	words := make([]string, len(causes))
 	for i, c := range causes {
-		words[i] = string(c)
+		words[i] = word(c)
 	}
 	return strings.Join(words, between)
+}
+
+// nameCause is for the command line, where tandem explain takes such a name.
+func nameCause(c client.Cause) string { return string(c) }
+
+var causeTexts = map[client.Cause]string{
+	client.CauseCopiesLost:               "it lost all its copies",
+	client.CauseIntermittent:             "it had many short outages",
+	client.Cause(client.PauseFailover):   "it paused for a failover",
+	client.Cause(client.PauseBackupLost): "it paused after it lost a backup",
+	client.Cause(client.PauseMove):       "it paused for a migration",
+}
+
+// explainCause says a cause in words. For a condition, those are the first sentence of its meaning.
+func explainCause(c client.Cause) string {
+	means, _, _ := strings.Cut(condition.Of(client.ConditionKind(c)).Means, ". ")
+	if means != "" {
+		means = strings.ToLower(means[:1]) + strings.TrimSuffix(means[1:], ".")
+	}
+	return cmp.Or(causeTexts[c], means, string(c))
 }
 
 // percent rounds down, so that 100% means all of the time.
@@ -148,11 +177,15 @@ func WriteCSV(w io.Writer, r client.Report) error {
 		}
 		add(a.VM, "total", "protected", a.From, r.To, a.Seconds.Protected, "", "")
 		for _, o := range a.Outages {
-			add(a.VM, "outage", string(o.State), o.From, o.To, o.Seconds, joinCauses(o.Causes, " "), "")
+			add(a.VM, "outage", string(o.State), o.From, o.To, o.Seconds, joinCauses(o.Causes, nameCause, " "), "")
 		}
 		for _, p := range a.Pauses {
 			took := time.Duration(p.Milliseconds) * time.Millisecond
-			add(a.VM, "pause", "", p.Time.Add(-took), p.Time, took.Seconds(), string(p.Kind), p.Host)
+			state := ""
+			if p.Planned && p.Kind == client.PauseFailover {
+				state = "planned"
+			}
+			add(a.VM, "pause", state, p.Time.Add(-took), p.Time, took.Seconds(), string(p.Kind), p.Host)
 		}
 	}
 	return csv.NewWriter(w).WriteAll(rows)

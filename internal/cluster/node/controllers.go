@@ -91,7 +91,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "outages", Every: judge.CheckEvery, Pass: n.health.NewRecorder()},
 		{Name: "availability", Wakes: judged, Every: second, Pass: observing(n.outages.Observe)},
 		{Name: "availability journal", Every: second, Pass: n.outages.KeepJournal},
-		{Name: "availability record", Every: rarely, Pass: cs.viewing(n.outages.Store)},
+		{Name: "availability record", Wakes: on(&n.outages.Paused), Every: rarely, Pass: cs.viewing(n.outages.Store)},
 		{Name: "conditions", Wakes: judged, Every: rarely, Pass: cs.viewing(cs.noteConditions)},
 		{Name: "restarts", Wakes: judged, Every: rarely, Pass: cs.viewing(n.evidence.RestartGuests)},
 		{Name: "start", Wakes: judged, Every: rarely, Pass: cs.viewing(n.power.StartAfterShutdown)},

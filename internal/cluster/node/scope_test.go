@@ -95,7 +95,8 @@ func TestLimitedToken(t *testing.T) {
 }
 
 func (b *tenantBed) otherRoutesAreClosed() {
-	open := []string{"GET /info", "GET /nodes", "GET /vms", "GET /here/vms", "GET /disks", "GET /images", "GET /metrics", "GET /stream", "GET /tasks", "GET /mutes", "GET /report", "GET /archives", "GET /archives/secret/vms"}
+	open := []string{"GET /info", "GET /nodes", "GET /vms", "GET /here/vms", "GET /disks", "GET /images", "GET /metrics", "GET /stream", "GET /tasks", "GET /mutes", "GET /report",
+		"GET /incidents", "GET /deleted-vms", "GET /archives", "GET /archives/secret/vms"}
 	for _, r := range unstarted(b.t).routes() {
 		request := strings.NewReplacer("/v1", "", "{name}", "secret", "{disk}", b.disks["secret"]).Replace(r.Pattern)
 		if strings.Contains(request, "/tasks/") {

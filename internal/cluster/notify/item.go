@@ -63,7 +63,8 @@ type Item struct {
 	// Of a VM that is down or unprotected: yes, no or unknown.
 	GuestAnswers  string       `json:"guest_answers,omitempty"`
 	FailoverWorks string       `json:"failover_works,omitempty"`
-	Doubt         client.Doubt `json:"doubt,omitempty"` // of Unknown
+	Doubt         client.Doubt `json:"doubt,omitempty"`   // of Unknown
+	Planned       bool         `json:"planned,omitempty"` // of Failover: it was a test
 
 	Condition string `json:"condition,omitempty"` // of Attention and ClusterAttention: its ID
 	// Conditions are the IDs of the lasting conditions that make a VM down or unprotected. A further condition causes a new message.

@@ -103,10 +103,10 @@ func listOf[T any](visible func(client.Scope, T) bool) *api.ScopeRule {
 	}}
 }
 
-// narrowInfo leaves out the tasks of other VMs, and the cluster's health, which lists the stores and switches of all VMs. Each VM has its own.
+// narrowInfo leaves out the tasks of other VMs, the summary that names them, and the cluster's health, which lists the stores and switches of all VMs. Each VM has its own.
 func narrowInfo(s client.Scope, i client.Info) client.Info {
 	i.Tasks = slices.DeleteFunc(slices.Clone(i.Tasks), func(t client.Task) bool { return !t.Within(s) })
-	i.Health = nil
+	i.Health, i.Summary = nil, nil
 	i.Conditions = slices.DeleteFunc(slices.Clone(i.Conditions), func(c client.Condition) bool { return c.Severity < client.SeverityCritical })
 	return i
 }

@@ -24,7 +24,9 @@ import (
 // A moment in which somebody has listed a directory stays open for a while, so that the next click needs no replay.
 const (
 	browseTime = 5 * time.Minute
-	maxBrowsed = 4
+	// downloadTime replaces it after a download, which is usually what the user came for.
+	downloadTime = 15 * time.Second
+	maxBrowsed   = 4
 	// browseMemory bounds the listings of one request, which is enough for half a million names.
 	browseMemory = 160 << 20
 )
@@ -103,12 +105,12 @@ func (b *browsed) expire(key string, m *openMoment) {
 	}
 }
 
-func (b *browsed) release(m *openMoment) {
+func (b *browsed) release(m *openMoment, openFor time.Duration) {
 	b.mu.Lock()
 	m.users--
 	kept := m.idle != nil
 	if kept {
-		m.idle.Reset(browseTime)
+		m.idle.Reset(openFor)
 	}
 	b.mu.Unlock()
 	if !kept {
@@ -129,6 +131,7 @@ func (rw *Rewinder) openMoment(ctx context.Context, vm string, query url.Values)
 		return nil, cmp.Or(conn.err, err)
 	}
 	files.Memory = browseMemory
+	conn.task.Load().Show(ctx, client.PhaseOpen, "keeping the files open for the next click")
 	return &openMoment{Client: files, conn: conn, users: 1}, nil
 }
 
@@ -149,7 +152,11 @@ func (rw *Rewinder) browse(w http.ResponseWriter, r *http.Request, keep bool, se
 			rw.browsed.keep(browseKey(r), m)
 		}
 	}
-	defer rw.browsed.release(m)
+	openFor := downloadTime
+	if keep {
+		openFor = browseTime
+	}
+	defer rw.browsed.release(m, openFor)
 	found, err := m.find(name, r.URL.Query().Get("escaped") == "true")
 	if err == nil {
 		err = serve(m.Client, found)

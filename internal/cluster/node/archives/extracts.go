@@ -85,6 +85,7 @@ type extracting struct {
 	request context.Context // nil after a restart of the daemon
 	do      extractor
 	copies  uint64 // how many copies of the guest's memory the task keeps in files
+	running atomic.Pointer[tasks.Run]
 	made    atomic.Pointer[extract]
 }
 
@@ -125,6 +126,7 @@ func (w *extracting) extract(ctx context.Context, r *tasks.Run) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(w.request, cancel)()
+	w.running.Store(r)
 	x := &extract{}
 	x.err = explain(w.replay(ctx, r, *w.moment, func(j *rewind.Job) (err error) {
 		if err = w.do(ctx, j, w.Until); err == nil {

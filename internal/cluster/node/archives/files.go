@@ -9,10 +9,12 @@ import (
 	"net/url"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/host/isolated"
 	"tandem/internal/host/rewind"
 )
@@ -22,7 +24,8 @@ type filesConn struct {
 	net.Conn
 	cancel context.CancelFunc
 	done   chan struct{}
-	err    error // the result of the work; valid once done is closed
+	err    error                      // the result of the work; valid once done is closed
+	task   *atomic.Pointer[tasks.Run] // that serves the files, once it does; nil without a daemon
 }
 
 func offerFiles(ctx context.Context, work func(context.Context, *os.File) error) (_ *filesConn, err error) {
@@ -72,14 +75,17 @@ func (rw *Rewinder) files(ctx context.Context, vm string, query url.Values) (*fi
 	if query.Has("disk") && view.Disk == nil || len(view.Volume) > 256 {
 		return nil, api.Refuse("give the number of a disk or the name of a volume, or leave both out")
 	}
-	return offerFiles(context.WithoutCancel(ctx), func(ctx context.Context, socket *os.File) error {
-		x := &extracting{reading: reading{rw: rw, Of: vm}, request: ctx}
+	x := &extracting{reading: reading{rw: rw, Of: vm}}
+	conn, err := offerFiles(context.WithoutCancel(ctx), func(ctx context.Context, socket *os.File) error {
+		x.request = ctx
 		x.do = func(ctx context.Context, j *rewind.Job, _ time.Time) error {
 			return j.ServeFiles(ctx, view, x.source.warnings(j.Moment), socket)
 		}
 		_, err := x.run("files", query)
 		return err
 	})
+	conn.task = &x.running
+	return conn, err
 }
 
 // WithTaskOfQuery lets the client of an upgraded connection choose the ID of its task.

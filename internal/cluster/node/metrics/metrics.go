@@ -53,7 +53,7 @@ var metrics = []metric{
 		func(s control.Status) float64 { return s.OutputDelay }),
 	newMetric("tandem_outputs_released_total", "Packets and disk writes that the primary has released.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(s.Outputs) }),
-	newMetric("tandem_failovers_total", "Times that this copy went live.", prometheus.CounterValue,
+	newMetric("tandem_failovers_total", "Times that this copy went live, also in a migration or a test.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(s.Failovers) }),
 	newMetric("tandem_cpu_share", "Share of one CPU that flow control allows the guest, so that the backup keeps up.", prometheus.GaugeValue,
 		func(s control.Status) float64 { return s.CPUShare }),
@@ -100,6 +100,7 @@ var (
 	droppedDesc       = prometheus.NewDesc("tandem_guest_dropped_packets_total", "Packets to or from the guest that this copy has dropped, by reason.", []string{"vm", "reason"}, nil)
 	hostDesc          = prometheus.NewDesc("tandem_host_up", "1 if the daemon of the host or witness is sending heartbeats.", []string{"host"}, nil)
 	mismatchDesc      = prometheus.NewDesc("tandem_state_hash_mismatches_total", "Copies of the VM on this host that diverged from the log since the daemon started.", []string{"vm"}, nil)
+	unplannedDesc     = prometheus.NewDesc("tandem_unplanned_failovers_total", "Failovers to this host since the daemon started, without migrations and tests.", []string{"vm"}, nil)
 	followedDesc      = prometheus.NewDesc("tandem_cluster_followed", "1 if this host can reach etcd and trusts its data.", nil, nil)
 	votersDesc        = prometheus.NewDesc("tandem_etcd_voters", "Voting members of etcd.", nil, nil)
 	expiryDesc        = prometheus.NewDesc("tandem_certificate_expiry_seconds", "When a certificate expires, in Unix time: this host's, or the cluster's CA.", []string{"of"}, nil)
@@ -124,7 +125,7 @@ func (c Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, m := range metrics {
 		out <- m.desc
 	}
-	for _, d := range []*prometheus.Desc{protectedDesc, wantedDesc, ftDesc, backupsDesc, backupsWantedDesc, droppedDesc, mismatchDesc, hostDesc, followedDesc, votersDesc, heardDesc, expiryDesc} {
+	for _, d := range []*prometheus.Desc{protectedDesc, wantedDesc, ftDesc, backupsDesc, backupsWantedDesc, droppedDesc, mismatchDesc, unplannedDesc, hostDesc, followedDesc, votersDesc, heardDesc, expiryDesc} {
 		out <- d
 	}
 	for _, d := range slices.Concat(health.HealthDescs, verifyDescs, archiveDescs, monthDescs) {
@@ -152,8 +153,9 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	voters, heard := votes.Count()
 	out <- prometheus.MustNewConstMetric(votersDesc, prometheus.GaugeValue, float64(voters))
 	out <- prometheus.MustNewConstMetric(heardDesc, prometheus.GaugeValue, float64(heard))
-	for vm, count := range c.table.CountMismatches() {
-		out <- prometheus.MustNewConstMetric(mismatchDesc, prometheus.CounterValue, float64(count), vm)
+	for vm, count := range c.table.Counts() {
+		out <- prometheus.MustNewConstMetric(mismatchDesc, prometheus.CounterValue, float64(count.Mismatches), vm)
+		out <- prometheus.MustNewConstMetric(unplannedDesc, prometheus.CounterValue, float64(count.UnplannedFailovers), vm)
 	}
 	for _, p := range c.table.Replicas() {
 		if p.Status.State == "" {

@@ -406,7 +406,7 @@ func (ex *Executor) FollowOrders(ctx context.Context, c *etcd.Client, s *registr
 			_, _ = p.forget(), ex.local.RemoveVMKey(vm)
 			ex.table.mu.Lock()
 			delete(ex.table.procs, vm)
-			delete(ex.table.mismatches, vm)
+			delete(ex.table.counts, vm)
 			delete(ex.Doing, vm)
 			ex.table.mu.Unlock()
 		}

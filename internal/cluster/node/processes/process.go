@@ -430,14 +430,9 @@ func (tb *Table) SaveEvents(ctx context.Context, c *etcd.Client) {
 			}
 			var r control.Record
 			if json.Unmarshal(line, &r) == nil && records.IsKept(r.Kind) && !p.outlived(tb.records.Seen()) {
-				if tb.records.AddEvent(ctx, c, p.VM, tb.eventOf(p.VM, r)) != nil {
+				if tb.saveEvent(ctx, c, p.VM, r) != nil {
 					break
 				}
-			}
-			if r.Kind == records.KindDiverged {
-				tb.mu.Lock()
-				tb.mismatches[p.VM]++
-				tb.mu.Unlock()
 			}
 			p.offset += int64(len(line))
 		}

@@ -77,8 +77,8 @@ func TestProcessesOfAName(t *testing.T) {
 	if !old.outlived(s) || own.outlived(s) {
 		t.Errorf("outlived: the old copy %v, the VM's own %v", old.outlived(s), own.outlived(s))
 	}
-	tb := &Table{procs: map[string]*process{"web": own, "db": {}}, mismatches: map[string]int{"web": 2, "gone": 1}}
-	if got := tb.CountMismatches(); !maps.Equal(got, map[string]int{"web": 2, "db": 0}) {
+	tb := &Table{procs: map[string]*process{"web": own, "db": {}}, counts: map[string]Counts{"web": {Mismatches: 2}, "gone": {Mismatches: 1}}}
+	if got := tb.Counts(); !maps.Equal(got, map[string]Counts{"web": {Mismatches: 2}, "db": {}}) {
 		t.Errorf("mismatches: %v", got)
 	}
 }

@@ -38,15 +38,14 @@ type Table struct {
 	limits    limits
 	starting  sync.Mutex // see Exclusively
 
-	mu    sync.Mutex // only the controller of the replicas changes procs, so it reads them without the lock
-	procs map[string]*process
-	// mismatches counts, by VM, copies here that were found to differ from the log.
-	mismatches map[string]int
+	mu     sync.Mutex // only the controller of the replicas changes procs, so it reads them without the lock
+	procs  map[string]*process
+	counts map[string]Counts // by VM
 }
 
 // NewTable connects a Table to the parts that it uses.
 func NewTable(lh *local.Host, rc *records.Records, cache *bootfiles.Cache, hm *health.Monitor) *Table {
-	return &Table{local: lh, records: rc, cache: cache, health: hm, procs: map[string]*process{}, mismatches: map[string]int{}}
+	return &Table{local: lh, records: rc, cache: cache, health: hm, procs: map[string]*process{}, counts: map[string]Counts{}}
 }
 
 // TakeOver finds the control groups, and the replicas that an earlier daemon has left.
@@ -113,13 +112,19 @@ func (tb *Table) Replicas() (list []Replica) {
 	return list
 }
 
-// CountMismatches returns, for each VM with a process here, how many of its copies have diverged.
-func (tb *Table) CountMismatches() map[string]int {
+// Counts says what has happened to a VM's copies on this host since the daemon started.
+type Counts struct {
+	Mismatches         int // copies that were found to differ from the log
+	UnplannedFailovers int
+}
+
+// Counts has an entry for each VM with a process here.
+func (tb *Table) Counts() map[string]Counts {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
-	counts := map[string]int{}
+	counts := map[string]Counts{}
 	for vm := range tb.procs {
-		counts[vm] = tb.mismatches[vm]
+		counts[vm] = tb.counts[vm]
 	}
 	return counts
 }

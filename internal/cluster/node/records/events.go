@@ -75,6 +75,7 @@ const (
 	CauseColdRestart     = "cold-restart"
 	CauseNewBackup       = "new-backup" // a request that costs the VM its backup for a moment
 	CauseTestFailover    = "test-failover"
+	CauseNotTested       = "not-tested" // takes a CauseTestFailover back
 	CauseReset           = "reset"
 )
 

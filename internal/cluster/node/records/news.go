@@ -12,7 +12,6 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/core/ft"
-	"tandem/internal/host/control"
 )
 
 // newsQueue holds this host's items for notifications, until they are in the ledger of package notify.
@@ -46,8 +45,12 @@ func newsOf(vm string, e client.Event) (notify.Item, bool) {
 		kind = notify.SnapshotFailed
 	case e.Cause == CauseColdRestart:
 		kind, text = notify.Restarted, fmt.Sprintf("%s has lost all its copies, and boots from its disks on %s", vm, e.Node)
-	case e.To == control.Live && e.Cause != string(ft.HandedOver):
+	case IsFailure(e):
 		kind, text = notify.Failover, fmt.Sprintf("%s has failed over to %s, and continues there", vm, e.Node)
+	case e.Planned && e.Cause != string(ft.HandedOver):
+		test := notify.ItemOf(notify.Failover, vm, fmt.Sprintf("%s has failed over to %s in a planned test, and continues there", vm, e.Node), e.Time)
+		test.Title, test.Planned = vm+" failed over in a test", true
+		return test, true
 	}
 	return notify.ItemOf(kind, vm, text, e.Time), kind != ""
 }
@@ -73,14 +76,4 @@ func IsStopping(events []client.Event, now time.Time) bool {
 		}
 	}
 	return false
-}
-
-// changeTime is how soon a VM loses its backup after a request that needs a new backup.
-const changeTime = 2 * time.Minute
-
-// IsChanging reports whether a VM's events show that it has just been asked for a change that needs a new backup.
-func IsChanging(events []client.Event, now time.Time) bool {
-	return slices.ContainsFunc(events, func(e client.Event) bool {
-		return slices.Contains([]string{CauseNewBackup, CauseTestFailover, CauseMove}, e.Cause) && now.Sub(e.Time) < changeTime
-	})
 }

@@ -108,7 +108,7 @@ func (rl *Relay) AskCommand(ctx context.Context, vm string, command Command) err
 	}
 	switch command {
 	case TestFailover:
-		err = rl.reporter.CheckTestFailover(ctx, s, vm)
+		return rl.testFailover(ctx, c, s, p, vm)
 	case Shutdown:
 		err = rl.records.DropPendingStart(ctx, vm)
 	}
@@ -117,6 +117,20 @@ func (rl *Relay) AskCommand(ctx context.Context, vm string, command Command) err
 	}
 	if err == nil {
 		rl.records.RecordRequestFor(ctx, c, vm, client.Event{Epoch: s.Claims[vm].Epoch, Cause: string(command), Text: string(command)})
+	}
+	return err
+}
+
+// testFailover records the request before it kills the primary, so that records.MarkPlanned finds it.
+func (rl *Relay) testFailover(ctx context.Context, c *etcd.Client, s *registry.Snapshot, p Place, vm string) error {
+	epoch, err := rl.reporter.CheckTestFailover(ctx, s, vm)
+	if err != nil {
+		return err
+	}
+	rl.records.RecordRequestFor(ctx, c, vm, client.Event{Epoch: epoch, Cause: records.CauseTestFailover, Text: string(TestFailover)})
+	ctx = context.WithoutCancel(ctx) // a client that leaves must not make it uncertain whether the test has happened
+	if err = rl.commandAt(ctx, p, vm, TestFailover); err != nil {
+		rl.records.RecordEvent(ctx, c, vm, client.Event{Kind: "trouble", Epoch: epoch, Cause: records.CauseNotTested, Text: "the failover was not tested: " + err.Error()})
 	}
 	return err
 }

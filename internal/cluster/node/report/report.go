@@ -13,6 +13,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/availability"
+	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/node/evidence"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
@@ -37,6 +38,8 @@ type Parts struct {
 // Recorder is a daemon's part in the record of outages.
 type Recorder struct {
 	Parts
+	Paused controller.Signal // a VM has paused, and Store has that to write
+
 	clock clock
 	path  string // of the journal
 
@@ -135,7 +138,10 @@ func (rec *Recorder) noteEvent(vm string, e client.Event) {
 		return
 	}
 	length := min(max(0, availability.Millis(e.PauseMillis)), availability.OneDay)
-	t.Account = t.With(availability.Account{Pauses: []availability.Pause{{At: at, Kind: kind, Host: e.Node, Epoch: e.Epoch, Length: length}}}).Bounded()
+	pause := availability.Pause{At: at, Kind: kind, Host: e.Node, Epoch: e.Epoch, Length: length, Test: e.Planned && kind == client.PauseFailover}
+	t.Account = t.With(availability.Account{Pauses: []availability.Pause{pause}}).Bounded()
+	rec.unstoredSince = time.Now().Add(-storeAfter) // no other server knows of the pause, so it does not wait for further changes
+	rec.Paused.Raise()
 }
 
 func pauseOf(e client.Event) client.PauseKind {

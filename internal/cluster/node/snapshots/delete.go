@@ -29,7 +29,7 @@ func (ct *Catalog) Delete(ctx context.Context, vm, name string) (struct{}, error
 	if err != nil {
 		return struct{}{}, err
 	}
-	_, s, err := ct.records.Load(ctx)
+	c, s, err := ct.records.Load(ctx)
 	if err != nil {
 		return struct{}{}, err
 	}
@@ -42,7 +42,11 @@ func (ct *Catalog) Delete(ctx context.Context, vm, name string) (struct{}, error
 	if err := api.Gate(ctx, "the snapshot "+name+" of "+vm+" would be lost, on all hosts"); err != nil {
 		return struct{}{}, err
 	}
-	return struct{}{}, ct.DropSnapshot(ctx, vm, at)
+	if err := ct.DropSnapshot(ctx, vm, at); err != nil {
+		return struct{}{}, err
+	}
+	ct.records.RecordRequest(ctx, c, vm, 0, "delete the snapshot %s", name) // this also tells the readers of the stream
+	return struct{}{}, nil
 }
 
 // DropSnapshot deletes a snapshot. The copies on hosts that answer are gone when it returns.

@@ -67,3 +67,29 @@ func (ct *Catalog) List(ctx context.Context, name string, query url.Values) ([]c
 	}
 	return slices.DeleteFunc(list, func(s client.SnapshotInfo) bool { return s.Former && query.Get("former") != "yes" }), nil
 }
+
+// DeletedVMs names the VMs that no longer exist, and of which some host has a snapshot.
+func (ct *Catalog) DeletedVMs(ctx context.Context) ([]string, error) {
+	marks, err := ct.ReadMarks(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	reported, err := marks.Client.Inventories(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if here, err := ct.Inventory(); err == nil { // or else the last report stands in for it
+		reported[ct.records.Self()] = here
+	}
+	names := []string{}
+	for _, has := range reported {
+		for vm, list := range has {
+			kept := func(name string) bool { deleted, _ := marks.Of(vm, name); return !deleted }
+			if _, exists := marks.View.VM(vm); !exists && slices.ContainsFunc(list, kept) {
+				names = append(names, vm)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}

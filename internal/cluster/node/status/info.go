@@ -12,6 +12,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/advice"
 	"tandem/internal/cluster/node/health"
@@ -19,6 +20,7 @@ import (
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/overview"
 	"tandem/internal/cluster/registry"
 )
 
@@ -48,9 +50,27 @@ func addBackup(i *client.VMInfo, c *client.CopyInfo) {
 }
 
 // Info describes this daemon and the health of the cluster.
-func (rp *Reporter) Info(context.Context) (client.Info, error) { return rp.DaemonInfo(), nil }
+func (rp *Reporter) Info(context.Context) (client.Info, error) { return rp.infoWithSummary(), nil }
 
-// DaemonInfo is Info for callers inside the daemon.
+func (rp *Reporter) infoWithSummary() client.Info {
+	i, view := rp.DaemonInfo(), rp.health.View.Load()
+	var vms []client.VMInfo
+	switch {
+	case i.Name == "", i.Conditions.Has(condition.DaemonStarting):
+		return i
+	case i.Trouble != "":
+		vms = rp.VMsHere()
+	case view == nil:
+		return i
+	default:
+		vms = view.VMs
+	}
+	o := overview.Of(i, vms)
+	i.Summary = &client.Summary{Severity: client.Severity(o.Level), Text: o.Summary}
+	return i
+}
+
+// DaemonInfo is Info for callers inside the daemon, which need no summary.
 func (rp *Reporter) DaemonInfo() client.Info {
 	var i client.Info
 	if rp.records.Settings() != nil {
@@ -149,6 +169,7 @@ func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v client.VM,
 	i.Verification = observe.VerificationOf(s, v)
 	i.Archive = observe.ArchiveOf(s, v, time.Now())
 	survey.Describe(&i, facts)
+	survey.MarkLost(i.Backups())
 	return i
 }
 

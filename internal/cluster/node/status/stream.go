@@ -51,4 +51,4 @@ func (rp *Reporter) publishChange(kind, name string, v any) {
 }
 
 // PublishInfo sends the daemon's Info to the event stream if it has changed.
-func (rp *Reporter) PublishInfo() { rp.publishChange("info", "", rp.DaemonInfo()) }
+func (rp *Reporter) PublishInfo() { rp.publishChange("info", "", rp.infoWithSummary()) }

@@ -20,25 +20,25 @@ import (
 
 // CheckTestFailover refuses to kill the primary of a VM that is not protected. It waits a moment for a VM that is about to be protected.
 // That includes a missing voter: each host asks the voters at its own times, so another host may have reported its return already.
-func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot, vm string) error {
+func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot, vm string) (epoch uint64, err error) {
 	end := time.Now().Add(local.FindTime)
 	for {
 		d, o, err := rp.planner.Plan(s, time.Now(), nil)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		v, _ := s.VM(vm)
 		i := rp.info(s, judge.SurveyOf(s, time.Now()), v, planner.Split(d, o).Of(v.Name))
 		if i.Paired {
-			return nil
+			return i.Epoch, nil
 		}
 		mayPass := i.Status == cluster.IsStarting.String() || i.Conditions.Has(condition.NoArbiter)
 		if !mayPass || time.Now().After(end) || ctx.Err() != nil {
-			return api.Refuse("%s is %s: a failover can be tested only while the VM is protected", vm, client.Joined(i.Status, i.Detail))
+			return 0, api.Refuse("%s is %s: a failover can be tested only while the VM is protected", vm, client.Joined(i.Status, i.Detail))
 		}
 		rp.records.AwaitChange(ctx, s)
 		if _, s, err = rp.records.Load(ctx); err != nil {
-			return err
+			return 0, err
 		}
 	}
 }
