@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/client"
 	"tandem/internal/cluster/condition"
 )
 
@@ -35,7 +36,7 @@ func answers(t *testing.T, b *browser) {
 	b.shows("[data-vm=web] .answers", "Guest answers▲ no.*Failover works● yes 5 h ago")
 	b.shows(".link", "live")
 	b.eval("window.kept = document.querySelector('#vm-web'); kept.focus(); getSelection().selectAllChildren(kept)")
-	f.hub.Publish("vm", answered(f.vms[0], 4*time.Hour))
+	f.publish("vm", answered(f.vms[0], 4*time.Hour))
 	b.shows("[data-vm=web] .answers", "4 h ago")
 	b.until("document.activeElement == kept && String(getSelection()) == 'web'")
 	b.shot("answers-overview")
@@ -46,15 +47,16 @@ func answers(t *testing.T, b *browser) {
 	b.click("#do-size")
 	b.fill("cpus", "7")
 	b.eval("window.kept = document.querySelector('#do-size')")
-	f.hub.Publish("vm", answered(f.vms[0], 3*time.Hour))
+	f.publish("vm", answered(f.vms[0], 3*time.Hour))
 	b.shows("#failover_works", "yes 3 h ago.*flushed write from host3● passed3 h ago")
 	b.until("kept.isConnected && document.activeElement.id == 'ask-cpus' && document.activeElement.value == '7'")
 	b.click("#ask-no")
 	b.size(400, 860, "dark")
 	b.until("document.documentElement.scrollWidth <= 400")
 	b.shot("answers-phone")
-	f.hub.Publish("info", object{"name": "host1", "trouble": "etcd does not answer"})
-	b.shows("#failover_works", "unknownetcd is unavailable")
+	f.publish("info", object{"name": "host1", "trouble": "etcd does not answer"})
+	b.shows(".head", "Its state is unknown")
+	b.until("!/yes|passed/.test(document.querySelector('main').innerText)")
 }
 
 // verifications shows what a verification has found, and starts, stops and schedules one.
@@ -69,7 +71,7 @@ func verifications(t *testing.T, b *browser) {
 	b.shows("#toasts", "being verified")
 	web := maps.Clone(f.vms[0])
 	web["verification"] = object{"every_seconds": 86400, "rate": 50 << 20, "completed": completed, "newest": object{"running": true, "done": 1 << 30, "total": 4 << 30}}
-	f.hub.Publish("vm", web)
+	f.publish("vm", web)
 	b.shows("#verification", "Stop verifying.*25 % of 4 GiB")
 	b.click("#do-verify")
 	b.shows("#toasts", "was stopped")
@@ -85,10 +87,10 @@ func verifications(t *testing.T, b *browser) {
 // crashes lists a VM's crashes and restarts, on the overview and on its page.
 func crashes(t *testing.T, b *browser) {
 	f := newFake(t)
-	for n, e := range []object{{"kind": "crash", "text": "the guest has crashed: kernel panic"}, {"kind": "asked", "cause": "reset", "text": "reset (by alice)"},
-		{"kind": "restarted", "text": "the guest boots another kernel"}, {"kind": "action", "cause": "cold-restart", "epoch": 3, "text": "cold restart web epoch 3"}} {
-		e["node"], e["time"] = "host2", f.began.Add(time.Duration(n-9)*time.Minute).UTC().Format(time.RFC3339Nano)
-		f.events["web"] = append(f.events["web"], e)
+	for n, e := range []client.Event{{Kind: "crash", Text: "the guest has crashed: kernel panic"}, {Kind: "asked", Cause: "reset", Text: "reset (by alice)"},
+		{Kind: "restarted", Text: "the guest boots another kernel"}, {Kind: "action", Cause: "cold-restart", Epoch: 3, Text: "cold restart web epoch 3"}} {
+		e.Node, e.Time = "host2", f.began.Add(time.Duration(n-9)*time.Minute)
+		f.record("web", e)
 	}
 	b.logInAsAdmin(f)
 	b.shows(".outages", "Restarted from disk: web on host2.*Guest crashed: web on host2.*kernel panic")

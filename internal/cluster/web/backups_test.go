@@ -8,10 +8,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"tandem/client"
 )
 
 // withTwoBackups gives the VM web a second backup, and a past in which it lost a backup, its primary, and
-// then both backups at once. The texts are those of a real cluster.
+// then both backups at once.
 func (f *fake) withTwoBackups() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -19,24 +21,24 @@ func (f *fake) withTwoBackups() {
 	spec["backups"] = 2
 	maps.Copy(f.vms[0], object{"spec": spec, "backups_ready": 2, "backups_wanted": 2, "epoch": 4, "more_backups": []object{{"node": "host1", "state": "protected"}}})
 	f.events["web"] = nil
-	add := func(minutes, ms int, node, kind string, epoch int, text string) {
-		at := f.began.Add(time.Duration(minutes-60)*time.Minute + time.Duration(ms)*time.Millisecond)
-		f.events["web"] = append(f.events["web"], object{"time": at.UTC().Format(time.RFC3339Nano), "node": node, "kind": kind, "epoch": epoch, "text": text})
+	const min, ms = time.Minute, time.Millisecond
+	follower := func(before time.Duration, node string, epoch uint64, peer, to string, pause int64) {
+		f.events["web"] = append(f.events["web"], client.Event{Time: f.began.Add(-before), Node: node, Kind: "follower", Epoch: epoch, Peer: peer, To: to, Cause: "backup-lost", PauseMillis: pause})
 	}
-	add(0, 0, "host1", "state", 1, "Syncing → Protected: the backup can take over from entry 1171")
-	add(10, 0, "host1", "follower", 1, "the backup on host3 is now Claiming: backup lost: its process is gone")
-	add(10, 20, "host1", "follower", 2, "the backup on host3 is now Halted: this copy won the claim")
-	add(20, 0, "host1", "follower", 2, "Halted: recorder-1f2e3d4c: the logging channel broke")
-	add(30, 0, "host2", "state", 2, "Replaying → Claiming: primary lost: its process is gone")
-	add(30, 40, "host2", "state", 3, "Claiming → Draining: this copy won the claim")
-	add(30, 60, "host2", "live", 3, "the copy on host2 is the VM now, from step 915853469")
-	add(30, 60, "host2", "state", 3, "Solo → Protected: the former primary's other backups can take over")
-	add(40, 0, "host2", "follower", 3, "the backup on host3 is now Claiming: backup lost: silent for 300ms")
-	add(40, 1, "host2", "follower", 3, "the backup on host1 is now Claiming: backup lost: silent for 300ms")
-	add(40, 1, "host2", "state", 3, "Protected → Claiming: backup lost: silent for 300ms")
-	add(40, 30, "host2", "follower", 4, "the backup on host3 is now Halted: this copy won the claim")
-	add(40, 30, "host2", "state", 4, "Claiming → Solo: this copy won the claim")
-	add(45, 0, "host2", "state", 4, "Syncing → Protected: the backup can take over from entry 5480")
+	f.change(60*min, "host1", 1, "Syncing", "Protected", "", 0)
+	follower(50*min, "host1", 1, "host3", "Claiming", 0)
+	follower(50*min-20*ms, "host1", 2, "host3", "Halted", 20)
+	follower(40*min, "host1", 2, "", "Halted", 0) // a recorder
+	f.change(30*min, "host2", 2, "Replaying", "Claiming", "primary-lost", 0)
+	f.change(30*min-40*ms, "host2", 3, "Claiming", "Draining", "primary-lost", 0)
+	f.change(30*min-60*ms, "host2", 3, "Fencing", "Live", "primary-lost", 60)
+	f.change(30*min-60*ms, "host2", 3, "Solo", "Protected", "", 0)
+	follower(20*min, "host2", 3, "host3", "Claiming", 0)
+	follower(20*min-ms, "host2", 3, "host1", "Claiming", 0)
+	f.change(20*min-ms, "host2", 3, "Protected", "Claiming", "backup-lost", 0)
+	follower(20*min-30*ms, "host2", 4, "host3", "Halted", 0)
+	f.change(20*min-30*ms, "host2", 4, "Claiming", "Solo", "backup-lost", 330)
+	f.change(15*min, "host2", 4, "Syncing", "Protected", "", 0)
 }
 
 // backups shows a VM with two backups and its losses, moves one of the backups, and sets their number.
@@ -49,8 +51,8 @@ func backups(t *testing.T, b *browser) {
 	b.click("#vm-web")
 	b.shows(".duo", "primaryhost2.*backuphost3protected.*backuphost1protected")
 	b.shows("main", "2 of 2 ready")
-	b.shows(".incidents", "Backup lost: the primary on host2 continued without a backup.*Failover: the copy on host2 went live in epoch 3 in 60.*"+
-		"Backup lost: the primary on host1 lost the backup on host3, and continued with another in 20")
+	b.shows(".incidents", "Backup lost: the primary on host2 continued without a backup.*Failover: the copy on host2 went live in epoch 3, with a pause of 60.*"+
+		"Backup lost: the primary on host1 lost the backup on host3, and continued with another, with a pause of 20")
 	b.until("document.querySelectorAll('.timeline .incident').length == 3 && document.querySelectorAll('.timeline .guarded').length == 3")
 	b.shot("backups-vm")
 

@@ -27,6 +27,7 @@ type browser struct {
 	t       *testing.T
 	conn    *websocket.Conn
 	session string
+	at      object // of the mouse
 
 	mu      sync.Mutex
 	next    int
@@ -80,14 +81,20 @@ func newBrowser(t *testing.T) *browser {
 	}
 	t.Cleanup(func() { b.conn.Close() })
 	go b.read()
+	b.openWindow()
+	return b
+}
+
+// openWindow opens another window, which the browser's methods then act on. It shares the cookies of the others.
+func (b *browser) openWindow() {
 	var target struct{ TargetID, SessionID string }
-	b.ask("Target.createTarget", object{"url": "about:blank"}, &target)
+	b.session = ""
+	b.ask("Target.createTarget", object{"url": "about:blank", "newWindow": true}, &target)
 	b.ask("Target.attachToTarget", object{"targetId": target.TargetID, "flatten": true}, &target)
 	b.session = target.SessionID
 	for _, domain := range []string{"Page", "Runtime", "Log"} {
 		b.ask(domain+".enable", nil, nil)
 	}
-	return b
 }
 
 func (b *browser) read() {
@@ -187,11 +194,71 @@ func (b *browser) said() []string {
 	return slices.Clone(b.log)
 }
 
+// click clicks on an element with the mouse, after it has opened the element's tab.
 func (b *browser) click(selector string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf("!!document.querySelector(%q) && !document.querySelector(%q).disabled", selector, selector))
-	b.eval(fmt.Sprintf("document.getElementById(document.querySelector(%q).closest('.panel')?.getAttribute('aria-labelledby'))?.click()", selector)) // its tab
-	b.eval(fmt.Sprintf("document.querySelector(%q).click()", selector))
+	b.until(fmt.Sprintf("!!document.querySelector(%q) && !document.querySelector(%[1]q).disabled", selector))
+	if tab, hidden := b.eval(fmt.Sprintf("document.querySelector(%q).closest('.panel[hidden]')?.getAttribute('aria-labelledby')", selector)).(string); hidden {
+		b.click("#" + tab)
+	}
+	for end := time.Now().Add(patience); time.Now().Before(end); {
+		if b.hold(selector); b.release() { // or else a toast has come between
+			return
+		}
+	}
+	b.t.Fatalf("%s gets no click", selector)
+}
+
+// hold presses the mouse button on an element, as soon as nothing covers that.
+func (b *browser) hold(selector string) {
+	b.t.Helper()
+	for end := time.Now().Add(patience); !b.press(selector); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			b.t.Fatalf("the mouse does not reach %s\nthe page: %v\nits console: %q", selector, b.eval("document.body.innerText"), b.said())
+		}
+	}
+}
+
+// press is one try of hold. It gives up if the element is covered, or moves away before the mouse arrives.
+func (b *browser) press(selector string) bool {
+	b.t.Helper()
+	at, found := b.eval(fmt.Sprintf(`(() => {
+		const e = document.querySelector(%q), toast = document.querySelector('.toast');
+		e.scrollIntoView({ block: 'center' });
+		const box = e.getClientRects()[0], at = [box.x + box.width / 2, box.y + box.height / 2], top = document.elementFromPoint(...at);
+		if (top.closest('.toast')) toast.remove();
+		window.mouse = {};
+		for (const type of ['pointerdown', 'click']) addEventListener(type, (event) => (mouse[type] = e.contains(event.target)), { capture: true, once: true });
+		return e.contains(top) && at;
+	})()`, selector)).([]any)
+	if !found {
+		return false
+	}
+	b.at = object{"x": at[0], "y": at[1]}
+	b.mouse("mouseMoved", 0)
+	b.mouse("mousePressed", 1)
+	if b.eval("mouse.pointerdown") == true {
+		return true
+	}
+	b.at = object{"x": 1, "y": 1}
+	b.mouse("mouseReleased", 0)
+	return false
+}
+
+// release lets the button go, and reports whether the element of hold has got a click.
+func (b *browser) release() bool {
+	b.t.Helper()
+	b.mouse("mouseReleased", 0)
+	return b.eval("mouse.click") == true
+}
+
+func (b *browser) mouse(event string, buttons int) {
+	b.t.Helper()
+	q := object{"type": event, "x": b.at["x"], "y": b.at["y"], "buttons": buttons}
+	if event != "mouseMoved" {
+		q["button"], q["clickCount"] = "left", 1
+	}
+	b.ask("Input.dispatchMouseEvent", q, nil)
 }
 
 // key presses a key, which makes text if it is a character.

@@ -18,7 +18,7 @@ func conditions(t *testing.T, b *browser) {
 	b.logInAsAdmin(f)
 	maintenance := condition.Finding{Kind: condition.MaintenanceEntering, Subject: "host2", Summary: "host host2 is being evacuated, and must stay on", Evidence: "it runs the primary of web"}
 	b.shows("[data-vm=mail]", "there is no backup")
-	f.hub.Publish("info", client.Info{Name: "host1", Conditions: condition.List("", []condition.Finding{maintenance})})
+	f.publish("info", client.Info{Name: "host1", Conditions: condition.List("", []condition.Finding{maintenance})})
 	b.shows("#cluster-verdict", "must stay on: it runs the primary of web.*tandem cluster restore host2")
 	b.shot("conditions-overview")
 
@@ -26,7 +26,7 @@ func conditions(t *testing.T, b *browser) {
 	show := func(list client.Conditions) {
 		vm := maps.Clone(f.vms[0])
 		vm["conditions"] = list
-		f.hub.Publish("vm", vm)
+		f.publish("vm", vm)
 	}
 	var all []condition.Finding
 	for _, m := range condition.Table {

@@ -19,6 +19,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/node/incident"
 	"tandem/internal/services/viewer/viewertest"
 )
 
@@ -30,22 +31,26 @@ type fake struct {
 	tokens map[client.Role]string
 	began  time.Time
 
-	mu     sync.Mutex
-	known  map[string]client.Token
-	asked  []string
-	typed  string
-	guest  *viewertest.Guest // behind the screen
-	moving bool              // disk 0 of web
-	nodes  []map[string]any
-	vms    []map[string]any
-	events map[string][]map[string]any
+	mu        sync.Mutex
+	known     map[string]client.Token
+	asked     []string
+	typed     string
+	guest     *viewertest.Guest // behind the screen
+	moving    bool              // disk 0 of web
+	nodes     []map[string]any
+	vms       []map[string]any
+	events    map[string][]client.Event
+	info      any
+	here      []object // the VMs that have a copy on host1
+	snapshots []object
+	link      *link
 }
 
 type object = map[string]any
 
 func newFake(t *testing.T) *fake {
 	t.Helper()
-	f := &fake{hub: api.NewHub(100, nil), tokens: map[client.Role]string{}, known: map[string]client.Token{}, began: time.Now()}
+	f := &fake{hub: api.NewHub(100, nil), tokens: map[client.Role]string{}, known: map[string]client.Token{}, began: time.Now(), link: &link{}}
 	for r := client.View; r <= client.Admin; r++ {
 		text, k := api.NewToken("alice-"+r.String(), r, time.Now(), time.Hour)
 		f.tokens[r], f.known[k.ID] = text, k
@@ -57,7 +62,7 @@ func newFake(t *testing.T) *fake {
 		k, ok := f.known[id]
 		return k, ok
 	}, nil)
-	f.srv = httptest.NewUnstartedServer(s.Remote())
+	f.srv = httptest.NewUnstartedServer(f.link.through(s.Remote()))
 	f.srv.EnableHTTP2 = true
 	f.srv.StartTLS()
 	stop := make(chan struct{})
@@ -72,11 +77,14 @@ func newFake(t *testing.T) *fake {
 			}
 		}
 	})
-	t.Cleanup(func() { close(stop); done.Wait(); f.srv.CloseClientConnections(); f.srv.Close() })
+	t.Cleanup(func() { close(stop); done.Wait(); f.link.restore(); f.srv.CloseClientConnections(); f.srv.Close() })
 	return f
 }
 
 func (f *fake) state() {
+	f.info, f.here = object{"name": "host1", "cluster": "c", "etcd_voters": 3, "etcd_voters_heard": 3}, []object{}
+	f.snapshots = []object{{"name": "1", "taken": "2026-03-01T10:00:00Z", "bytes": 900 << 20, "host": "host3", "path": "/s/1", "state": "whole", "hosts": []string{"host2", "host3"}},
+		{"name": "2", "taken": "2026-03-02T10:00:00Z", "bytes": 0, "host": "host3", "path": "", "state": "failed", "error": "the disk is full"}}
 	spec := object{"cpus": 2, "memory": 1 << 30, "image": "/srv/images/web", "disks": []string{"nbd://10.0.0.9:10809/web", "empty"}, "disk_sizes": []int64{4 << 30, 0}, "network": "switch:10.0.0.9:7077"}
 	vm := func(name string, power, ft, protected bool, status, detail string, epoch int, primary, backup any) object {
 		return object{"name": name, "revision": 3, "power": power, "asked": 1, "ft": ft, "made": "2026-03-01T10:00:00Z", "spec": spec,
@@ -104,31 +112,57 @@ func (f *fake) state() {
 		f.vms[at]["conditions"] = condition.List(f.vms[at]["name"].(string), found)
 	}
 	f.vms[1]["more_backups"] = []object{copyOf("host3", "cloning")}
-	f.vms[0]["guest_address"] = "10.77.0.2"
+	f.vms[0]["guest_address"], f.vms[0]["backups_ready"] = "10.77.0.2", 1
 	serving := maps.Clone(spec)
 	serving["service_port"] = 443
 	f.vms[0]["spec"] = serving
 	f.nodes = []object{node("host1", "10.0.0.1", "up", "voter", 20<<30, 2, 0), node("host2", "10.0.0.2", "up", "voter", 41<<30, 1, 1), node("host3", "10.0.0.3", "up", "voter", 55<<30, 1, 1),
 		{"name": "w1", "address": "10.0.0.4", "witness": true, "joined": "2026-01-01T00:00:00Z", "state": "witness", "cpus": 0, "memory": 0, "memory_left": 0, "primaries": 0, "backups": 0, "etcd": "spare"}}
 	f.nodes[0]["self"] = true
-	at := func(before time.Duration) string { return f.began.Add(-before).UTC().Format(time.RFC3339Nano) }
-	event := func(before time.Duration, node, kind string, epoch int, text string) object {
-		return object{"time": at(before), "node": node, "kind": kind, "epoch": epoch, "text": text}
-	}
 	const min, ms = time.Minute, time.Millisecond
-	f.events = map[string][]object{"web": {
-		event(50*min, "host1", "asked", 0, "created; FT true, started true"),
-		event(49*min, "host1", "state", 1, "Solo → Syncing: a backup is there"),
-		event(48*min, "host1", "state", 1, "Syncing → Protected: the backup follows"),
-		event(30*min, "host2", "state", 1, "Replaying → Draining: primary lost: its process is gone"),
-		event(30*min-2*ms, "host2", "state", 1, "Draining → Claiming: the rest of the log has been executed"),
-		event(30*min-6*ms, "host2", "state", 2, "Claiming → Fencing: this copy won the claim"),
-		event(30*min-18*ms, "host2", "live", 2, "the copy on host2 is the VM now, from step 1973984697"),
-		event(29*min, "host2", "state", 2, "Syncing → Protected: the backup follows"),
-		event(14*min, "host2", "state", 2, "Protected → Claiming: backup lost: silent for 300ms"),
-		event(14*min-20*ms, "host2", "state", 3, "Claiming → Solo: this copy won the claim"),
-		event(13*min, "host2", "state", 3, "Syncing → Protected: the backup follows"),
-	}}
+	f.events = map[string][]client.Event{}
+	f.change(50*min, "host1", 1, "Solo", "Syncing", "", 0)
+	f.change(48*min, "host1", 1, "Syncing", "Protected", "", 0)
+	f.change(30*min, "host2", 1, "Replaying", "Draining", "primary-lost", 0)
+	f.change(30*min-18*ms, "host2", 2, "Fencing", "Live", "primary-lost", 18)
+	f.change(29*min, "host2", 2, "Syncing", "Protected", "", 0)
+	f.change(14*min, "host2", 2, "Protected", "Claiming", "backup-lost", 0)
+	f.change(14*min-20*ms, "host2", 3, "Claiming", "Solo", "backup-lost", 320)
+	f.change(13*min, "host2", 3, "Syncing", "Protected", "", 0)
+}
+
+// change adds a copy's change of state to the events of web.
+func (f *fake) change(before time.Duration, node string, epoch uint64, from, to, cause string, pause int64) {
+	f.events["web"] = append(f.events["web"], client.Event{Time: f.began.Add(-before), Node: node, Kind: "state", Epoch: epoch, From: from, To: to, Cause: cause,
+		Text: from + " → " + to, PauseMillis: pause})
+}
+
+// record adds an event, and announces it.
+func (f *fake) record(vm string, e client.Event) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.events[vm] = append(f.events[vm], e)
+	f.hub.Publish("event", client.VMEvent{VM: vm, Event: e})
+}
+
+// publish changes the daemon's info, or a VM or a node by its name, and announces that.
+func (f *fake) publish(kind string, v any) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if list := map[string][]object{"vm": f.vms, "node": f.nodes}[kind]; list == nil {
+		f.info = v
+	} else {
+		list[slices.IndexFunc(list, func(old object) bool { return old["name"] == v.(object)["name"] })] = v.(object)
+	}
+	f.hub.Publish(kind, v)
+}
+
+// remove deletes a VM, and announces that.
+func (f *fake) remove(vm string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.vms = slices.DeleteFunc(f.vms, func(v object) bool { return v["name"] == vm })
+	f.hub.Publish("gone", client.Gone{Kind: "vm", Name: vm})
 }
 
 // sample draws numbers like those of a database under load.
@@ -193,22 +227,21 @@ func (f *fake) routes() []api.Route {
 		}
 	}
 	return []api.Route{
-		{Pattern: "GET /v1/info", Role: client.View, Do: list(func() any {
-			return object{"name": "host1", "cluster": "c", "etcd_voters": 3, "etcd_voters_heard": 3}
+		{Pattern: "GET /v1/info", Role: client.View, Do: list(func() any { return f.info })},
+		{Pattern: "GET /v1/here/vms", Role: client.View, Do: list(func() any { return f.here })},
+		{Pattern: "GET /v1/incidents", Role: client.View, Do: list(func() any { return incident.OfCluster(f.events[""], f.events, time.Now()) })},
+		{Pattern: "GET /v1/deleted-vms", Role: client.View, Do: list(func() any { return []string{"web"} })},
+		{Pattern: "GET /v1/images", Role: client.View, Do: list(func() any {
+			return []client.ImageInfo{{Name: "debian", Host: "host1"}, {Name: "debian", Host: "host2"}, {Name: "small", Host: "host2"}, {Name: "torn", Problem: "it is incomplete"}}
 		})},
-		{Pattern: "GET /v1/events", Role: client.View, Do: list(func() any { return []object{} })},
 		{Pattern: "GET /v1/nodes", Role: client.View, Do: list(func() any { return f.nodes })},
 		{Pattern: "GET /v1/vms", Role: client.View, Do: list(func() any { return f.vms })},
 		{Pattern: "GET /v1/vms/{name}/move-gaps", Role: client.View, Do: list(func() any { return []object{{"vm": "web", "reason": "no other host can take one more copy"}} })},
 		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: client.View, Do: list(func() any { return []object{} })},
 		{Pattern: "GET /v1/stream", Role: client.View, Serve: f.hub.Serve},
-		{Pattern: "GET /v1/vms/{name}/events", Role: client.View, Do: func(r *http.Request) (any, error) {
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			if l := f.events[r.PathValue("name")]; l != nil {
-				return l, nil
-			}
-			return []object{}, nil
+		{Pattern: "GET /v1/vms/{name}/events", Role: client.View, Do: list(func() any { return f.events["web"] })},
+		{Pattern: "GET /v1/vms/{name}/incidents", Role: client.View, Do: func(r *http.Request) (any, error) {
+			return list(func() any { return incident.Of(f.events[r.PathValue("name")]) })(r)
 		}},
 		{Pattern: "GET /v1/vms/{name}/samples", Role: client.View, Do: func(r *http.Request) (any, error) {
 			samples := []object{}
@@ -226,10 +259,7 @@ func (f *fake) routes() []api.Route {
 		}},
 		{Pattern: "GET /v1/vms/{name}/history", Role: client.View, Do: f.past},
 		{Pattern: "GET /v1/report", Role: client.View, Do: f.report},
-		{Pattern: "GET /v1/vms/{name}/snapshots", Role: client.View, Do: list(func() any {
-			return []object{{"name": "1", "taken": "2026-03-01T10:00:00Z", "bytes": 900 << 20, "host": "host3", "path": "/s/1", "state": "whole"},
-				{"name": "2", "taken": "2026-03-02T10:00:00Z", "bytes": 0, "host": "host3", "path": "", "state": "failed", "error": "the disk is full"}}
-		})},
+		{Pattern: "GET /v1/vms/{name}/snapshots", Role: client.View, Do: list(func() any { return f.snapshots })},
 		{Pattern: "POST /v1/vms/{name}/snapshots/{snapshot}/restore", Role: client.Admin, Do: f.note},
 		{Pattern: "PUT /v1/vms/{name}/schedule", Role: client.Admin, Do: f.note},
 		{Pattern: "DELETE /v1/vms/{name}/snapshots/{snapshot}", Role: client.Admin, Do: f.note},

@@ -45,25 +45,26 @@ func health(t *testing.T, b *browser) {
 	ago := func(d time.Duration) string { return f.began.Add(-d).UTC().Format(time.RFC3339Nano) }
 	event := func(before time.Duration, kind, subject, text string) {
 		for _, vm := range []string{"", "web"} {
-			f.hub.Publish("event", object{"vm": vm, "time": ago(before), "node": "host1", "kind": kind, "subject": subject, "text": text})
+			f.record(vm, client.Event{Time: f.began.Add(-before), Node: "host1", Kind: kind, Subject: subject, Text: text})
 		}
 	}
 	store := object{"kind": "store", "name": "10.0.0.9:10809", "machine": "w1", "state": "down", "since": ago(5 * time.Minute), "detail": "it does not answer"}
 	witness := object{"kind": "witness", "name": "w1", "state": "down", "since": ago(5 * time.Minute), "detail": "it does not answer"}
 	info := object{"name": "host1", "etcd_voters": 3, "etcd_voters_heard": 2, "health": []object{store, witness}}
+	well := f.vms[0]
 	web, w1 := maps.Clone(f.vms[0]), maps.Clone(f.nodes[3])
 	web["protected"], web["status"], web["health"], w1["health"] = false, "not protected: store down", []object{store, witness}, "down"
 	web["conditions"] = condition.List("web", []condition.Finding{{Kind: condition.StoreDown, Subject: "10.0.0.9:10809", Summary: "the store 10.0.0.9:10809 is down"}})
-	f.hub.Publish("info", info)
-	f.hub.Publish("vm", web)
-	f.hub.Publish("node", w1)
+	f.publish("info", info)
+	f.publish("vm", web)
+	f.publish("node", w1)
 	b.shows(".server", "store 10.0.0.9:10809.*down.*on w1 · used by web")
 	b.shows(".hosts", "witness down")
 	b.shows("[data-vm=web] .pill.wait", "store down")
 
 	b.eval("location.hash = '#/vm/web'")
 	b.shows(".health", "store 10.0.0.9:10809 on w1.*down.*it does not answer")
-	b.until("performance.getEntriesByType('resource').filter((r) => r.name.endsWith('/web/events')).length == 2 && document.querySelectorAll('rect.guarded').length == 3")
+	b.until("document.querySelectorAll('rect.guarded').length == 3")
 	event(40*time.Minute, "outage", "switch 10.0.0.9:7077", "switch 10.0.0.9:7077 is down: connection refused")
 	event(36*time.Minute, "recovered", "switch 10.0.0.9:7077", "switch 10.0.0.9:7077 is up again after 4m0s")
 	event(5*time.Minute, "outage", "store 10.0.0.9:10809", "store 10.0.0.9:10809 on w1 is down: it does not answer")
@@ -79,11 +80,21 @@ func health(t *testing.T, b *browser) {
 	b.shows(".outages", "witness w1, still ongoing")
 	b.shot("outage-overview")
 
-	f.hub.Publish("vm", f.vms[0])
+	f.publish("vm", well)
 	b.shows("[data-vm=web] .pill.good", "protected")
-	info["trouble"] = "etcd does not answer"
-	f.hub.Publish("info", info)
-	b.shows("[data-vm=web] .pill.bad", "not protected: no arbiter")
+	db := maps.Clone(f.vms[1])
+	db["status"] = "not protected: no arbiter"
+	f.mu.Lock()
+	f.here = []object{db}
+	f.mu.Unlock()
+	f.publish("info", client.Info{Name: "host1", Trouble: "etcd does not answer", Summary: &client.Summary{Severity: client.SeverityCritical, Text: "VM <b>web</b> is down"},
+		Advice: &client.Advice{Text: "There is no answer from host2. Run", Command: "tandem cluster dead host2"}})
+	b.until("/no arbiter/.test(document.querySelector('[data-vm=db]').innerText) && !/protected/.test(document.querySelector('[data-vm=web]').innerText)")
+	b.until("/^▲ VM <b>web<.b> is down\\s+There is no answer from host2. Run: tandem cluster dead host2/.test(document.querySelector('h1 + div').innerText)")
+	b.shot("no-quorum")
+	f.publish("info", client.Info{Name: "host1", Summary: &client.Summary{Text: "nothing needs attention"}})
+	b.shows("#summary.good", "Nothing needs attention")
+	b.until("/● protected/.test(document.querySelector('[data-vm=web]').innerText)")
 }
 
 // replicated shows the progress of a resynchronization. The forms offer a replicated disk and a

@@ -26,7 +26,8 @@ func (*fake) report(r *http.Request) (any, error) {
 			availability.Span{From: at(4, 3600), To: at(4, 4800), State: client.StateDown, Weight: availability.Seen, Cause: client.CauseCopiesLost},
 			availability.Span{From: at(9, 50000), To: at(9, 50042), State: client.StateDown, Weight: availability.Seen, Cause: "check-failing"},
 			availability.Span{From: at(18, 0), To: at(20, 0), State: client.StateOff, Weight: availability.Seen}),
-		Pauses: []availability.Pause{{At: at(12, 777), Kind: client.PauseFailover, Host: "<i>host2</i>", Epoch: 3, Length: 341}}})
+		Pauses: []availability.Pause{{At: at(12, 777), Kind: client.PauseFailover, Host: "<i>host2</i>", Epoch: 3, Length: 341},
+			{At: at(13, 0), Kind: client.PauseFailover, Host: "host1", Epoch: 4, Length: 20, Test: true}}})
 	to := from.AddDate(0, 1, 0)
 	return client.Report{From: from, To: to, VMs: []client.Availability{record.Report("web", from, to, false), availability.Record{}.Report("<b>old</b>", from, to, false)}}, nil
 }
@@ -45,7 +46,7 @@ func reports(t *testing.T, b *browser) {
 
 	b.click("#report")
 	b.until("/web\\s+99.948 %\\s+99.948 %\\s+20 min 42 s\\s+0 s\\s+48 h\\s+2\\s+1/.test(document.querySelector('#report-summary')?.innerText)")
-	b.until("/2026-04-04 01:00:00.*20 min.*copies-lost.*341 ms.*<i>host2<.i>/s.test(document.querySelector('[data-report=web]').innerText) && !document.querySelector('main i, main b')")
+	b.until("/2026-04-04 01:00:00.*20 min.*Down: it lost all its copies.*341 ms.*<i>host2<.i>.*host1 in a planned test/s.test(document.querySelector('[data-report=web]').innerText) && !document.querySelector('main i, main b')")
 	b.until("document.querySelector('#month').value == '2026-04'")
 	b.shot("report")
 	b.ask("Emulation.setEmulatedMedia", object{"media": "print"}, nil)

@@ -14,7 +14,7 @@ import (
 // openToLimited opens the routes that the overview may use with a token for some VMs.
 func openToLimited(routes []api.Route) []api.Route {
 	for i, r := range routes {
-		if r.Pattern != "GET /v1/events" && !strings.Contains(r.Pattern, "/notifications") {
+		if !strings.Contains(r.Pattern, "/notifications") {
 			routes[i].Scoped = &api.ScopeRule{}
 		}
 	}

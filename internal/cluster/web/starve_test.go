@@ -9,10 +9,10 @@ func starve(b *browser) {
 	b.eval(`document.querySelector('#ask-size').value = "64"`)
 	b.eval(`{
 		const real = window.fetch;
-		window.fetch = (url, options) => {
+		window.fetch = async (url, options) => {
 			if (!url.endsWith("/memory")) return real(url, options);
 			window.fetch = real;
-			return Response.json({ error: "web may freeze; this must be confirmed" }, { status: 409 });
+			return Response.json({ error: "web may freeze; this must be confirmed", code: "needs-confirmation" }, { status: 409 });
 		};
 		true;
 	}`)

@@ -27,14 +27,14 @@ func (f *fake) taskRoutes() []api.Route {
 func tasks(t *testing.T, b *browser) {
 	f := newFake(t)
 	run := func(list ...client.Task) {
-		f.hub.Publish("info", client.Info{Name: "host1", Cluster: "c", Voters: 3, Heard: 3, Tasks: list})
+		f.publish("info", client.Info{Name: "host1", Cluster: "c", Voters: 3, Heard: 3, Tasks: list})
 	}
 	task := client.Task{ID: "k3vq7m2a", VM: "web", Text: "rewind <b>web</b>", By: "token alice", Role: client.Admin, State: client.TaskRunning,
 		Doing: "reading the base", Progress: client.Progress{Done: 1, Total: 4}, Left: 300}
 	b.logInAsAdmin(f)
 	b.shows(".link", "live")
-	run(client.Task{ID: "another", Text: "evacuate host3"})
-	b.shows("#tasks", "evacuate host3")
+	run(client.Task{ID: "idle", Text: "fetch files", Phase: client.PhaseOpen}, client.Task{ID: "another", Text: "evacuate host3"})
+	b.shows("#tasks", "^evacuate host3")
 	b.eval("window.kept = document.querySelector('#vm-web')")
 	run(task)
 	b.shows("#tasks", "rewind <b>web</b>reading the base: 25 %, about 5 min left")
@@ -67,7 +67,7 @@ func firstScreen(t *testing.T, b *browser) {
 		b.eval(fmt.Sprintf("location.hash = '#/vm/' + encodeURIComponent(%q)", c[0]))
 		b.shows("#verdict", c[1])
 	}
-	f.hub.Publish("vm", answered(f.vms[0], time.Second))
+	f.publish("vm", answered(f.vms[0], time.Second))
 	b.shows("#verdict", "port 443 no longer answers.*tandem console web")
 	b.until("document.documentElement.scrollHeight <= innerHeight && !document.querySelector('#do-console').offsetParent")
 	b.shot("first-screen")
@@ -78,7 +78,7 @@ func firstScreen(t *testing.T, b *browser) {
 	b.until("document.activeElement.id == 'tab-health' && !document.querySelector('#panel-health').hidden")
 	moved := answered(f.vms[0], time.Second)
 	moved["conditions"] = condition.List("web", []condition.Finding{{Kind: condition.AddressChanged, Summary: "the guest has another address"}})
-	f.hub.Publish("vm", moved)
+	f.publish("vm", moved)
 	b.click("[id='accept-address-changed:web']")
 	b.submit()
 	b.click("#do-deletion")

@@ -4,8 +4,8 @@
 // API, and that use nothing else. They are in the binary as they are in static, without a
 // build step, and ask no other host.
 //
-//	main.js      what is shown: log in, overview, a VM; keys
-//	store.js     the API, and what is known: the stream keeps it true
+//	main.js                              what is shown: log in, overview, a VM; keys
+//	api.js  store.js                     requests; what is known, which the stream keeps true
 //	overview.js  vm.js                   pages
 //	actions.js  create.js                what can be done with VMs and hosts; a new VM
 //	figures.js  plot.js                  what a VM uses, now and in the last weeks; lines
@@ -15,6 +15,9 @@
 //	console.js  screen.js                a VM's console; the terminal that it prints on
 //	display.js  scancodes.js             a VM's screen, keyboard and mouse
 //	dom.js                               elements and numbers for people
+//
+// The daemon judges, and the page shows. After any change the page draws all of its view from the store, and put
+// (dom.js) changes only the nodes that differ. What the stream does not carry is asked for with watch (store.js).
 //
 // Text of guests and of the API becomes text nodes only. The policy below forbids the
 // rest: scripts and styles in pages, other hosts, frames, and making markup of strings.

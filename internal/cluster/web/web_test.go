@@ -92,8 +92,9 @@ func TestBrowser(t *testing.T) {
 	for _, part := range []struct {
 		name string
 		run  func(*testing.T, *browser)
-	}{{"dashboard", dashboard}, {"admin", admin}, {"health", health}, {"replicated", replicated}, {"history", past}, {"screen", screen}, {"display", display}, {"hardware", hardware}, {"archive", archived}, {"backups", backups},
-		{"answers", answers}, {"conditions", conditions}, {"verifications", verifications}, {"crashes", crashes}, {"notifications", notifications}, {"limited", limited}, {"tasks", tasks}, {"first screen", firstScreen}, {"reports", reports}, {"audit", auditTrail}} {
+	}{{"dashboard", dashboard}, {"admin", admin}, {"health", health}, {"replicated", replicated}, {"screen", screen}, {"display", display}, {"hardware", hardware}, {"archive", archived}, {"backups", backups},
+		{"answers", answers}, {"conditions", conditions}, {"verifications", verifications}, {"crashes", crashes}, {"notifications", notifications}, {"limited", limited}, {"tasks", tasks}, {"first screen", firstScreen}, {"reports", reports}, {"audit", auditTrail},
+		{"still", staysStill}, {"slow link", slowLink}, {"two windows", twoWindows}, {"small screens", smallScreens}, {"packets", packets}} {
 		t.Run(part.name, func(t *testing.T) {
 			b.t = t
 			part.run(t, b)
@@ -141,7 +142,7 @@ func dashboard(t *testing.T, b *browser) {
 	b.eval("location.hash = '#/vm/web'")
 	b.until("/host2/.test(document.querySelector('.copy.primary').textContent) && /host3.*protected/.test(document.querySelector('.copy.backup').textContent)")
 	b.until("document.querySelectorAll('.plot .line').length >= 8 && document.querySelectorAll('.plot line.mark').length >= 4")
-	b.until("/went live in epoch 2 in 18\\.0 ms/.test(document.querySelector('.incidents').textContent) && document.querySelectorAll('rect.reign').length == 3")
+	b.until("/went live in epoch 2, with a pause of 18\\.0 ms/.test(document.querySelector('.incidents')?.textContent) && document.querySelectorAll('rect.reign').length == 3")
 	b.until("/^\\d+ %$/.test(document.querySelector('.plot.cpu .value').textContent) && /read .* · written/.test(document.querySelector('.plot.disk .value').textContent)")
 	b.until("document.querySelectorAll('.snapshot').length == 2 && /the disk is full/.test(document.querySelector('.snapshot').textContent) && document.querySelector('[id=delete-1]').disabled")
 	for i, parts := range []int{1: 1, 4: 2} { // days without the VM are a gap
@@ -202,7 +203,7 @@ func dashboard(t *testing.T, b *browser) {
 		t.Errorf("typed %q", f.typed)
 	}
 	f.mu.Unlock()
-	f.hub.Publish("gone", object{"kind": "vm", "name": "batch"})
+	f.remove("batch")
 	b.until("document.querySelectorAll('.vm').length == 4")
 	b.size(1180, 900, "dark")
 	b.shot("overview-dark")
@@ -217,7 +218,6 @@ func dashboard(t *testing.T, b *browser) {
 	clear(f.known)
 	f.mu.Unlock()
 	f.hub.Publish("event", object{"vm": "web"}) // whoever reads is looked at soon; a request finds out at once
-	b.eval("fetch('/v1/vms')")
 	b.until("!!document.querySelector('#token')")
 	for _, line := range b.said() {
 		if !strings.Contains(line, "status of 401") && !strings.HasPrefix(line, "verbose") { // Chromium tells of each answer, and gives advice
@@ -296,30 +296,6 @@ func admin(t *testing.T, b *browser) {
 		`PUT /v1/vms/web/schedule {"every_seconds":14400,"keep":7}`, `PATCH /v1/vms/web {"cpus":4,"memory":1073741824}`, `PATCH /v1/vms/web {"service_port":0}`,
 		`DELETE /v1/vms/web/snapshots/1?force=yes `, `DELETE /v1/vms/web `, `PATCH /v1/nodes/host3 {"dead":true}`, `DELETE /v1/nodes/host3 `}; !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())
-	}
-}
-
-// past tells failovers from what somebody asked for.
-func past(t *testing.T, b *browser) {
-	srv := httptest.NewServer(Handler())
-	defer srv.Close()
-	b.ask("Page.navigate", object{"url": srv.URL + "/"}, nil)
-	b.until("document.readyState == 'complete'")
-	for _, c := range []struct{ asked, why, want string }{
-		{"", "primary lost: its process is gone", "failover"},
-		{"", "primary lost: it hands over", "moved"},
-		{"move the primary to host2", "primary lost: it hands over", "moved"},
-		{"move the primary to host2", "primary lost: silent for 300ms", "failover"},
-		{"test-failover", "primary lost: its process is gone", "tested"},
-	} {
-		events := []object{{"time": "2026-03-01T10:00:00Z", "node": "host1", "kind": "asked", "text": c.asked},
-			{"time": "2026-03-01T10:00:01Z", "node": "host2", "kind": "state", "epoch": 1, "text": "Replaying → Draining: " + c.why},
-			{"time": "2026-03-01T10:00:02Z", "node": "host2", "kind": "live", "epoch": 2, "text": "the copy on host2 is the VM now"}}
-		list, _ := json.Marshal(events)
-		got := b.eval(fmt.Sprintf(`import("/history.js").then(({read, failovers}) => read(%s, Date.now()).incidents.map((i) => i.kind).join() + failovers(%s, 0).length)`, list, list))
-		if n := map[bool]string{true: "1", false: "0"}[c.want == "failover"]; got != c.want+n {
-			t.Errorf("%s, asked for %q: %v", c.why, c.asked, got)
-		}
 	}
 }
 

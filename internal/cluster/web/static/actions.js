@@ -2,7 +2,8 @@
 // What can be done, as buttons. What hurts is asked for twice.
 
 import { h, toast } from "./dom.js";
-import { state, ask, may, vmPath } from "./store.js";
+import { ask, vmPath } from "./api.js";
+import { state, may } from "./store.js";
 
 // confirm asks whether something is meant; fields may be in the question. It answers false or the form's values.
 // What act refuses is said in the question, which stays, with all that was typed.
@@ -10,8 +11,8 @@ export function confirm({ title, text, yes, no = "Cancel", bad, fields = [], act
   return new Promise((done) => {
     const trouble = h("p", { class: "note bad", role: "alert", hidden: true }), go = h("button", { type: "submit", id: "ask-yes", class: bad ? "bad" : "main" }, yes);
     const form = h("form", { method: "dialog" },
-      h("h2", { id: "ask-title" }, title), text.map((t) => h("p", {}, t)), fields, trouble,
-      h("menu", {}, h("button", { type: "button", id: "ask-no", onclick: () => dialog.close() }, no), go));
+      h("h2", { id: "ask-title" }, title), text.map((t) => h("p", {}, t)), fields,
+      h("footer", {}, trouble, h("menu", {}, h("button", { type: "button", id: "ask-no", onclick: () => dialog.close() }, no), go)));
     const dialog = h("dialog", { "aria-labelledby": "ask-title" }, form);
     let answer = false;
     form.addEventListener("submit", async (e) => {
@@ -40,9 +41,13 @@ export function confirm({ title, text, yes, no = "Cancel", bad, fields = [], act
   });
 }
 
-// mark ends the daemon's answer to a request that it wants confirmed.
-const mark = "; this must be confirmed";
-const pressAgain = (e) => new Error(e.message.slice(0, -mark.length) + ". Press the button again to confirm.");
+// closeDialogs answers each open question with no. Those that are being carried out can be spared.
+export function closeDialogs({ spareBusy } = {}) {
+  for (const dialog of document.querySelectorAll("dialog")) if (!spareBusy || !dialog.querySelector("#ask-yes").disabled) dialog.close();
+}
+
+const needsConfirmation = (e) => e.code === "needs-confirmation";
+const pressAgain = (e) => new Error(e.message.replace(/; this must be confirmed$/, "") + ". Press the button again to confirm.");
 
 // confirming makes the act of a dialog whose request the daemon may want confirmed. The dialog shows the
 // warning, and submitting the same values again confirms them.
@@ -58,7 +63,7 @@ function twice(bodyOf, send) {
     try {
       await send(body, text === warned);
     } catch (e) {
-      if (!e.message.endsWith(mark)) throw e;
+      if (!needsConfirmation(e)) throw e;
       warned = text;
       throw pressAgain(e);
     }
@@ -204,7 +209,7 @@ async function bury(n) {
       try {
         await ask("DELETE", warned ? path + "?force=yes" : path);
       } catch (e) {
-        warned = e.message.endsWith(mark);
+        warned = needsConfirmation(e);
         throw warned ? pressAgain(e) : e;
       }
     } });

@@ -2,52 +2,30 @@
 // The two answers about a VM: does its guest answer, and would a failover work now? Each has evidence of some age.
 
 import { h, ago } from "./dom.js";
-import { state } from "./store.js";
 import { statePill } from "./health.js";
 
 const questions = { guest_answers: "Guest answers", failover_works: "Failover works" };
 const tests = { frames: "test frames", disk: "flushed write", arbiter: "write to etcd", link: "link to the primary", address: "ARP or NDP", ping: "ping", port: "service port", check: "check",
   unique: "no duplicate address", neighbour: "ARP to a neighbour", "full-size": "full-sized ARP", "guest-mac": "ARP as the guest", witness: "the witness's probes", broadcasts: "neighbours' broadcasts" };
 
-// An age changes in place, so that nothing around it loses the focus or a selection.
-const times = new WeakMap();
-
-function age(timeOf) {
-  const e = h("span", { class: "age" }, "");
-  times.set(e, timeOf);
-  return refresh(e);
-}
-
-function refresh(e) {
-  const time = times.get(e)(), text = time ? ago(Date.now() - Date.parse(time)) : "";
-  if (e.firstChild.data !== text) e.firstChild.data = text;
-  return e;
-}
-
-setInterval(() => document.querySelectorAll(".age").forEach(refresh), 1000);
+const age = (time) => time && h("span", { class: "age" }, ago(Date.now() - Date.parse(time)));
 
 // hasAnswers is false for a VM that is off on purpose, and if the daemon is of an older release.
 export const hasAnswers = (v) => !!v.guest_answers && v.power && v.primary?.state !== "powered off";
 
-// answerOf doubts a yes that the daemon can no longer confirm.
-function answerOf(v, question) {
-  const a = v[question], why = state.link === "lost" ? "the connection is lost" : state.info.trouble && "etcd is unavailable";
-  return why && a.verdict === "yes" ? { ...a, verdict: "unknown", detail: why } : a;
-}
-
 function verdict(v, question) {
-  const word = answerOf(v, question).verdict, wanted = v.ft || question === "guest_answers";
-  return [statePill(wanted ? word : "unknown", word), word === "yes" && [" ", age(() => state.vms.get(v.name)?.[question]?.checked)]];
+  const word = v[question].verdict, wanted = v.ft || question === "guest_answers";
+  return [statePill(wanted ? word : "unknown", word), word === "yes" && [" ", age(v[question].checked)]];
 }
 
 // answers is the short form, for a VM's card.
 export const answers = (v) => hasAnswers(v) && h("dl", { class: "answers" }, Object.entries(questions).map(([question, label]) =>
-  h("div", { title: answerOf(v, question).detail }, h("dt", {}, label), h("dd", {}, verdict(v, question)))));
+  h("div", { title: v[question].detail }, h("dt", {}, label), h("dd", {}, verdict(v, question)))));
 
-function observation(v, question, o, at) {
+function observation(o) {
   const card = (o.card ? `, card ${o.card + 1}` : "") + (o.vlan ? `, VLAN ${o.vlan}` : "");
   return h("li", {}, h("span", {}, tests[o.test] || o.test, o.check && " " + o.check, h("small", {}, ` from ${o.host}${card}`)), statePill(o.result),
-    h("span", { class: "muted small" }, o.passed && [o.result !== "passed" && "last passed ", age(() => state.vms.get(v.name)?.[question]?.evidence?.[at]?.passed)],
+    h("span", { class: "muted small" }, o.passed && [o.result !== "passed" && "last passed ", age(o.passed)],
       o.passed && o.detail && ": ", o.detail));
 }
 
@@ -59,7 +37,7 @@ function served(v, host) {
 // evidence is the long form, for a VM's page.
 export const evidence = (v) => hasAnswers(v) && Object.entries(questions).map(([question, label]) =>
   h("section", { class: "card answer", id: question }, h("header", {}, h("h2", {}, label), h("span", {}, verdict(v, question))),
-    h("p", { class: "muted" }, answerOf(v, question).detail, v[question].accepted && " (accepted)"),
+    h("p", { class: "muted" }, v[question].detail, v[question].accepted && " (accepted)"),
     question === "failover_works" && v.survives && h("p", { class: "muted small" }, `Survives: ${v.survives}.`),
     question === "failover_works" && [v.backup, ...(v.more_backups || [])].filter(Boolean).map((b) => served(v, b.node)),
-    h("ol", { class: "evidence" }, (v[question].evidence || []).map((o, at) => observation(v, question, o, at)))));
+    h("ol", { class: "evidence" }, (v[question].evidence || []).map(observation))));

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // A VM's archive: the moments that it has, and what can be made of one.
 
-import { h, put, bytes, seconds, when, day, clock, toast } from "./dom.js";
-import { state, ask, download, vmPath } from "./store.js";
+import { h, put, bytes, seconds, when, day, clock, toast, shown } from "./dom.js";
+import { ask, download, vmPath } from "./api.js";
+import { state, watch } from "./store.js";
 import { confirm, button } from "./actions.js";
 import { timeAxis } from "./axis.js";
 import { fileBrowser } from "./files.js";
@@ -41,26 +42,17 @@ const branchText = (b) => `branch ${b.id}: ` + (b.own ? "this VM" : b.created ? 
 
 const phases = { waiting: "waiting for its turn", reading: "reading the base", replaying: "replaying the log", filling: "filling the disks" };
 
-export function archiveCard(name) {
-  const bar = h("span", { class: "actions" }), about = h("div"), axis = timeAxis(name, pick), tools = h("div", { class: "actions" }), progress = h("p", { class: "muted", role: "status" });
+export function archiveCard(name, past) {
+  const bar = h("span", { class: "actions" }), about = h("div"), axis = timeAxis(name, pick), buttons = h("span", { class: "actions" }), progress = h("p", { class: "muted", role: "status" });
   const input = h("input", { type: "datetime-local", step: 1, id: "archive-time", "aria-label": "Moment", oninput: () => (chosen = null) });
   const branch = h("select", { id: "archive-branch", "aria-label": "Branch of the history", hidden: true, onchange: () => ((chosen = null), draw()) });
+  const tools = h("div", { class: "actions" }, input, buttons);
   const files = fileBrowser(name), browse = (t) => files.show(t, moment(t));
   const element = h("section", { class: "card", id: "archive" }, h("div", { class: "bar" }, h("h2", {}, "Archive"), bar), about, branch, axis.element, tools, progress, files.element);
-  let history = { stretches: [] }, trouble = "", chosen = null, shown = "", timer = 0, over = false;
-
-  async function look() {
-    clearTimeout(timer);
-    try {
-      [history, trouble] = [shown ? await ask("GET", vmPath(name, "/archive")) : { stretches: [] }, ""];
-      offerBranches(history.branches || []);
-    } catch (e) {
-      trouble = e.message;
-    }
-    if (over) return;
-    timer = setTimeout(look, history.stretches.length ? refresh : refresh / 6);
-    draw();
-  }
+  // The fragment is not sent. It makes the path differ when the VM gets another archive.
+  const archiveOf = () => state.vms.get(name)?.archive?.name;
+  const timeline = watch(() => archiveOf() && vmPath(name, "/archive#" + archiveOf()), { every: (t) => (t?.stretches.length ? refresh : refresh / 6) });
+  let chosen = null, offered, over = false;
 
   function offerBranches(list) {
     const first = (!branch.hidden && list.find((b) => b.id === branch.value)) || list.find((b) => b.own) || list.at(-1);
@@ -100,7 +92,7 @@ export function archiveCard(name) {
       toast(e.message, true);
     }
     put(progress);
-    look();
+    timeline.refresh();
   }
 
   const rewind = (itself) => (t) => confirm({ title: itself ? `Rewind ${name} to ${when(t)}?` : `A second VM, as ${name} was at ${when(t)}`, bad: itself, yes: itself ? "Stop the VM and rewind" : "Create",
@@ -127,18 +119,18 @@ export function archiveCard(name) {
   }
 
   function draw() {
+    const history = timeline.value || { stretches: [] };
+    if (offered !== JSON.stringify(history.branches)) offerBranches(history.branches || []);
+    offered = JSON.stringify(history.branches);
     const stretches = history.stretches.filter((s) => branch.hidden || s.branch === branch.value).map((s) => ({ from: Date.parse(s.from), until: Date.parse(s.until) }));
     const v = state.vms.get(name), any = stretches.length > 0;
     if (element.hidden = !v) return;
-    if (shown !== (v.archive?.name || "")) {
-      shown = v.archive?.name || "";
-      look();
-    }
     put(bar, any && button("archive-verify", "Rehearse a restore", "operate", verify), button("archive-choose", "Choose …", "admin", () => choose(v)));
-    put(about, status(v), cost(history, v.archive?.traffic), trouble && h("p", { class: "note bad" }, trouble));
-    axis.draw({ stretches, chosen, foreign: !branch.hidden && !history.branches?.some((b) => b.own && b.id === branch.value) });
-    if (any !== input.isConnected) put(tools, any && [input, button("rewind-as", "Second VM …", "admin", withMoment(rewind(false))), button("archive-file", "Browse files", "admin", withMoment(browse)),
+    put(about, status(v), cost(history, v.archive?.traffic), v.archive && shown(timeline, () => null));
+    axis.draw({ stretches, incidents: past.value?.incidents || [], chosen, foreign: !branch.hidden && !history.branches?.some((b) => b.own && b.id === branch.value) });
+    tools.hidden = !any;
+    put(buttons, any && [button("rewind-as", "Second VM …", "admin", withMoment(rewind(false))), button("archive-file", "Browse files", "admin", withMoment(browse)),
       v.spec.engine !== "kvm" && button("archive-record", "Recording …", "admin", withMoment(record)), button("rewind", "Rewind …", "admin", withMoment(rewind(true)), { class: "hurts" })]);
   }
-  return { element, draw, stop: () => ((over = true), clearTimeout(timer)) };
+  return { element, draw, stop: () => (over = true) };
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The audit trail: who has done what.
 
-import { h, put, when } from "./dom.js";
-import { ask } from "./store.js";
+import { h, put, mount, when, shown } from "./dom.js";
+import { watch, redraw } from "./store.js";
 import { table } from "./report.js";
 
 const pageSize = 200, maxLimit = 10000;
@@ -11,23 +11,23 @@ const result = (status) => (!status ? "no answer" : status < 400 ? "ok" : h("str
 const row = (e) => [when(new Date(e.time)), e.by, e.from, e.host, result(e.status), (e.command || e.request) + (e.omitted ? ` (after ${e.omitted} more that were only counted)` : "")];
 
 export function auditPage(root) {
-  const body = h("section", { class: "card", id: "audit-entries" }, h("p", { class: "muted" }, "Loading the audit trail …"));
+  const body = h("section", { class: "card", id: "audit-entries" });
   const field = (name, label) => h("input", { type: "search", name, id: "audit-" + name, placeholder: label, "aria-label": label });
   const form = h("form", { class: "bar", onsubmit: (e) => { e.preventDefault(); load(pageSize); } }, h("h1", {}, "Audit trail"), field("vm", "VM"), field("by", "User or token"),
     h("select", { name: "kind", id: "audit-kind", "aria-label": "Kind" }, kinds.map(([value, text]) => h("option", { value }, text))),
     h("button", { type: "submit", id: "audit-search" }, "Search"));
-  let newest = 0;
-
-  async function load(limit) {
-    const serial = ++newest;
-    const content = await ask("GET", "/audit?" + new URLSearchParams([...new FormData(form), ["limit", limit]])).then((list) => [
-      list.length ? table(["Time", "Who", "From", "Host", "Result", "Command"], list.reverse().map(row)) : h("p", {}, "No entry matches."),
-      list.length === limit && limit < maxLimit && h("button", { type: "button", id: "audit-more", onclick: () => load(Math.min(2 * limit, maxLimit)) }, "Show older entries"),
-    ], (e) => h("p", { class: "note bad" }, e.message));
-    if (serial === newest) put(body, content);
+  let query, limit;
+  function load(most) {
+    [query, limit] = [new URLSearchParams([...new FormData(form), ["limit", most]]), most];
+    entries.refresh();
+    redraw();
   }
+  const entries = watch(() => query && "/audit?" + query);
+  const content = (list) => [
+    list.length ? table(["Time", "Who", "From", "Host", "Result", "Command"], list.toReversed().map(row)) : h("p", {}, "No entry matches."),
+    list.length === limit && limit < maxLimit && h("button", { type: "button", id: "audit-more", onclick: () => load(Math.min(2 * limit, maxLimit)) }, "Show older entries")];
 
-  put(root, form, h("div", { class: "report" }, body));
+  mount(root, form, h("div", { class: "report" }, body));
   load(pageSize);
-  return { title: "Audit trail", change() {}, close() {} };
+  return { title: "Audit trail", draw: () => (entries.value || entries.error || !body.firstChild) && put(body, shown(entries, content)) }; // the old entries stay while others load
 }

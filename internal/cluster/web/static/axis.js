@@ -2,8 +2,8 @@
 // The time axis of an archive: its stretches, the guest's activity and the VM's events.
 
 import { h, svg, put, bytes, when } from "./dom.js";
-import { state, ask, vmPath } from "./store.js";
-import { read, mark } from "./history.js";
+import { ask, vmPath } from "./api.js";
+import { mark } from "./history.js";
 
 const W = 960, laneHeight = 44, shortest = 60000;
 const lanes = [["disk writes", "guest_disk_written_bytes_per_second"], ["network", "guest_network_received_bytes_per_second", "guest_network_sent_bytes_per_second"]];
@@ -53,13 +53,12 @@ export function timeAxis(name, pick) {
     if (loaded === key) (past = answer), draw(shown);
   }
 
-  // draw takes the stretches, the chosen moment, and whether they are of another VM with this name.
+  // draw takes the stretches, the VM's incidents, the chosen moment, and whether they are of another VM with this name.
   function draw(what) {
-    const { stretches, chosen, foreign } = (shown = what);
+    const { stretches, incidents, chosen, foreign } = (shown = what);
     if ((element.hidden = !stretches.length)) return;
     const { begin, end } = zoomed || whole(), x = (t) => ((Math.min(Math.max(t, begin), end) - begin) / (end - begin)) * (W - 8) + 4;
     const view = { begin, end, x, span: (from, until) => ({ x: x(from), width: Math.max(2, x(until) - x(from)) }) }, visible = (from, until = from) => until >= begin && from <= end;
-    const incidents = foreign ? [] : read(state.events.get(name) || [], Date.now()).incidents;
     function click(e) {
       const box = e.currentTarget.getBoundingClientRect(), t = Math.round((begin + ((((e.clientX - box.left) / box.width) * W - 4) / (W - 8)) * (end - begin)) / 1000) * 1000;
       pick(new Date(stretches.map((s) => Math.min(Math.max(t, s.from), s.until)).reduce((a, b) => (Math.abs(b - t) < Math.abs(a - t) ? b : a))));
@@ -69,7 +68,7 @@ export function timeAxis(name, pick) {
       stretches.map((s) => visible(s.from, s.until) && svg("rect", { class: "guarded", ...view.span(s.from, s.until), y: 6, height: 20, rx: 2 },
         svg("title", {}, s.from === s.until ? when(new Date(s.from)) : `every second from ${when(new Date(s.from))} to ${when(new Date(s.until))}`))),
       lanes.map((lane, i) => activity(view, foreign ? nothing : past, lane, i)),
-      incidents.map((i) => i.kind !== "start" && visible(i.t) && mark(i, x(i.t), bottom)),
+      !foreign && incidents.map((i) => visible(Date.parse(i.time)) && mark(i, x(Date.parse(i.time)), bottom)),
       chosen && visible(+chosen) && svg("rect", { class: "chosen", x: x(+chosen) - 1, y: 0, width: 2, height: bottom })));
     load(begin);
   }

@@ -2,7 +2,7 @@
 // What the operator expects of a guest, and what happens if it does not do that.
 
 import { h } from "./dom.js";
-import { ask, vmPath } from "./store.js";
+import { ask, vmPath } from "./api.js";
 import { confirm, button } from "./actions.js";
 import { menu } from "./hardware.js";
 

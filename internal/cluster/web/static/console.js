@@ -2,7 +2,8 @@
 // A VM's console in the page. When another copy becomes the VM it is joined again there.
 
 import { h } from "./dom.js";
-import { state, vmPath, socketTo } from "./store.js";
+import { vmPath, socketTo } from "./api.js";
+import { state } from "./store.js";
 import { Screen, bytesOf } from "./screen.js";
 
 const again = 700, later = 3000; // ms between two tries, and while the VM does not run

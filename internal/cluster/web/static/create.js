@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // A new VM, with what the others have as suggestions.
 
-import { h, diskBytes } from "./dom.js";
-import { state, ask, vmPath } from "./store.js";
+import { h, put, diskBytes } from "./dom.js";
+import { ask, vmPath } from "./api.js";
+import { state } from "./store.js";
 import { confirm, button } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
 import { networksOf, backupsMenu, crashMenu, isoField } from "./hardware.js";
@@ -42,15 +43,25 @@ function cards() {
   return [card(""), add];
 }
 
+// imageField offers the images of all hosts, as soon as they are known. It also takes a path.
+function imageField() {
+  const label = field("Image", "image", { required: true }), offer = h("p", { class: "actions small", id: "new-images" }, "Loading the images …");
+  const choose = (name) => h("button", { type: "button", onclick: () => (label.querySelector("input").value = name) }, name);
+  ask("GET", "/images").then((list) => {
+    const names = [...new Set(list.filter((i) => !i.problem).map((i) => i.name))].sort();
+    put(offer, names.length ? names.map(choose) : "The cluster has no image yet: build one with tandem image build.");
+  }, (e) => put(offer, "The images cannot be listed: " + e.message));
+  return [label, offer];
+}
+
 async function create() {
-  const images = [...state.vms.values()].map((v) => v.spec.image).filter(Boolean);
   const size = (id, label, placeholder) => h("label", {}, label, h("input", { type: "number", name: "size", id, min: 0.01, step: "any", placeholder }));
   const replicatedSize = size("new-replicated-size", "Size in GiB", "image's size");
   const firmware = () => h("label", {}, "Firmware", h("select", { name: "firmware" }, h("option", { value: "uefi" }, "UEFI"), h("option", { value: "bios" }, "BIOS")));
   const devices = () => h("label", {}, "Devices", h("select", { name: "bus" }, h("option", { value: "" }, "virtio"),
     h("option", { value: "nvme" }, "NVMe and e1000e"), h("option", { value: "sata" }, "SATA and e1000e")));
   const source = choice("Start from", "new-source", "source", [
-    ["image", "an image", field("Image", "image", { required: true, placeholder: "debian" }, images),
+    ["image", "an image", imageField(),
       h("label", {}, "Boot", h("select", { name: "firmware", id: "new-firmware" }, h("option", { value: "" }, "its kernel directly"), h("option", { value: "uefi" }, "through UEFI"), h("option", { value: "bios" }, "through BIOS")))],
     ["iso", "an installer's ISO image", isoField({ required: true }), firmware(), devices()],
     ["disk", "a shared disk that holds a system", firmware(), devices()]]);

@@ -2,7 +2,8 @@
 // What is in a VM's drives, and how much of its memory it uses: both change while it runs.
 
 import { h, put, bytes, diskBytes, toast } from "./dom.js";
-import { state, ask, vmPath } from "./store.js";
+import { ask, vmPath } from "./api.js";
+import { state } from "./store.js";
 import { confirm, confirming, destroying, run, button, isReplicated } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
 import { cdromRow } from "./hardware.js";
@@ -65,7 +66,7 @@ export const memoryButton = (v) => button("do-memory", "Reclaim memory …", "op
 // disksCard shows the drives. A move under way is followed from when it is known of.
 export function disksCard(name) {
   const root = h("ol", { class: "disks" });
-  let going = null, timer = 0;
+  let going = null, timer = 0, followed;
 
   async function follow() {
     clearTimeout(timer);
@@ -100,10 +101,10 @@ export function disksCard(name) {
 
   function draw() {
     const v = state.vms.get(name), list = v?.spec.disks || [];
+    const task = state.info.tasks?.find((t) => t.kind === "disk-move" && t.vm === name), step = task && task.id + task.phase; // somebody else may have begun it
+    if (step !== followed && (followed = step)) follow();
     const rows = [...list.map((d, i) => row(v, d, i)), cdromRow(v)].filter(Boolean);
     put(root, rows.length ? rows : h("li", { class: "muted" }, "This VM has no drives."));
   }
-  // Somebody may have begun one before this page was opened.
-  const look = (events) => !going && events.slice(-20).some((e) => e.kind === "asked" && /\bmove disk \d/.test(e.text)) && follow();
-  return { element: root, draw, look, stop: () => clearTimeout(timer) };
+  return { element: root, draw, stop: () => clearTimeout(timer) };
 }

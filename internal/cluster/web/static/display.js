@@ -3,7 +3,8 @@
 // copy becomes the VM, the page connects to that copy.
 
 import { h } from "./dom.js";
-import { state, vmPath, socketTo } from "./store.js";
+import { vmPath, socketTo } from "./api.js";
+import { state } from "./store.js";
 import { scanCodes, modifiers } from "./scancodes.js";
 
 const again = 300; // ms between two tries

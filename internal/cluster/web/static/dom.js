@@ -3,25 +3,63 @@
 
 const svgNS = "http://www.w3.org/2000/svg";
 
+// handlers holds each element's listeners, so that put can exchange them without touching the element.
+const handlers = new WeakMap();
+const dispatch = (event) => handlers.get(event.currentTarget)[event.type]?.(event);
+
+function listen(e, listeners) {
+  handlers.set(e, listeners);
+  for (const type in listeners) e.addEventListener(type, dispatch);
+}
+
+const nodes = (kids) => kids.flat(9).filter((k) => k !== undefined && k !== null && k !== false && k !== "").map((k) => (k instanceof Node ? k : new Text(k)));
+
 function fill(e, props, kids) {
+  const listeners = {};
   for (const [k, v] of Object.entries(props || {})) {
     if (v === undefined || v === null || v === false) continue;
-    if (k.startsWith("on")) e.addEventListener(k.slice(2), v);
-    else if (v === true) e.setAttribute(k, "");
-    else e.setAttribute(k, v);
+    if (k.startsWith("on")) listeners[k.slice(2)] = v;
+    else e.setAttribute(k, v === true ? "" : v);
   }
-  e.append(...kids.flat(9).filter((k) => k !== undefined && k !== null && k !== false));
+  listen(e, listeners);
+  e.append(...nodes(kids));
   return e;
 }
 
 export const h = (tag, props, ...kids) => fill(document.createElement(tag), props, kids);
 export const svg = (tag, props, ...kids) => fill(document.createElementNS(svgNS, tag), props, kids);
 
-// put replaces what is in an element; what had the focus keeps it, by its id.
+// mount replaces what is in an element. It is for the frame of a view, whose elements the caller keeps.
+export const mount = (e, ...kids) => e.replaceChildren(...nodes(kids));
+
+// put makes an element's content equal to some new nodes, and changes only what differs. The nodes that stay keep the
+// focus, a selection, a scroll position and a pressed mouse button. So the caller must not keep the new nodes.
 export function put(e, ...kids) {
-  const focused = e.contains(document.activeElement) ? document.activeElement.id : "";
-  e.replaceChildren(...kids.flat(9).filter(Boolean));
-  if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
+  const old = Map.groupBy(e.childNodes, keyOf), wanted = nodes(kids).map((fresh) => update(old.get(keyOf(fresh))?.shift(), fresh));
+  for (const left of old.values()) left.forEach((node) => node.remove());
+  let next = e.firstChild;
+  for (const node of wanted) {
+    if (node === next) next = next.nextSibling;
+    else e.insertBefore(node, next);
+  }
+}
+
+// keyOf says which old node may become a new one. The items of a list that changes need an id or a data-key.
+const keyOf = (node) => node.nodeName + " " + (node.id || node.dataset?.key || node.classList?.[0] || "");
+
+function update(node, fresh) {
+  if (!node) return fresh;
+  if (node instanceof Text) {
+    let same = 0; // a selection before the first difference stays
+    while (same < node.length && node.data[same] === fresh.data[same]) same++;
+    if (node.data !== fresh.data) node.replaceData(same, node.length, fresh.data.slice(same));
+    return node;
+  }
+  for (const name of node.getAttributeNames()) if (!fresh.hasAttribute(name)) node.removeAttribute(name);
+  for (const { name, value } of fresh.attributes) if (node.getAttribute(name) !== value) node.setAttribute(name, value);
+  listen(node, handlers.get(fresh));
+  put(node, [...fresh.childNodes]);
+  return node;
 }
 
 const digits = (x) => (x >= 100 ? x.toFixed(0) : x >= 10 ? x.toFixed(1) : x.toFixed(2));
@@ -87,4 +125,10 @@ export function toast(text, bad) {
     h("button", { type: "button", class: "quiet", "aria-label": "Dismiss", onclick: () => e.remove() }, "×"));
   document.getElementById("toasts").append(e);
   if (!bad) setTimeout(() => e.remove(), 6000);
+}
+
+// shown draws a watched answer, or says why there is none. The banner tells of a lost connection.
+export function shown(w, draw, tag = "p") {
+  if (w.error?.status) return h(tag, { class: "note bad" }, w.error.message);
+  return w.value === undefined ? h(tag, { class: "muted" }, "Loading …") : draw(w.value);
 }

@@ -2,8 +2,9 @@
 // How a VM does, and did: what its guest uses, and what protection costs it. The last five
 // minutes come with the stream, the rest is what the daemon has kept.
 
-import { h, put, seconds, rate, percent, bytes, flow } from "./dom.js";
-import { state, ask, vmPath } from "./store.js";
+import { h, put, mount, seconds, rate, percent, bytes, flow, shown } from "./dom.js";
+import { vmPath } from "./api.js";
+import { state, watch, redraw } from "./store.js";
 import { plot, ranges } from "./plot.js";
 
 const one = (field) => [{ of: (x) => x[field] }];
@@ -33,44 +34,29 @@ export function figuresOf(name) {
   const all = [...guest, ...pair].map(plot), cost = h("div", {});
   const element = h("section", { class: "figures-of", "aria-label": "Charts" },
     h("div", { class: "bar" }, h("h2", {}, "Guest"), tabs), words, h("div", { class: "plots" }, all.slice(0, guest.length).map((f) => f.figure)), cost);
-  put(cost, h("h2", {}, "Protection"), h("div", { class: "plots" }, all.slice(guest.length).map((f) => f.figure)));
-  let past = { step_seconds: 60, points: [] }, loaded = 0;
-
-  const drawTabs = () => put(tabs, ranges.map((r, i) => h("button", { type: "button", id: "range-" + i, class: "quiet", "aria-pressed": String(i === chosen), onclick: () => choose(i) }, r.label)));
+  mount(cost, h("h2", {}, "Protection"), h("div", { class: "plots" }, all.slice(guest.length).map((f) => f.figure)));
+  const since = () => new Date(Math.floor(Date.now() / again) * again - ranges[chosen].span * 1000).toISOString();
+  const history = watch(() => chosen && vmPath(name, "/history?since=" + since())), nothing = { step_seconds: 60, points: [] };
+  let past = nothing; // it stays while the next minute loads
 
   function choose(i) {
-    chosen = i;
-    past = { step_seconds: 60, points: [] };
-    loaded = 0;
-    drawTabs();
-    tick();
-  }
-
-  async function load(now) {
-    loaded = now;
-    const range = ranges[chosen];
-    const answer = await ask("GET", vmPath(name, "/history?since=" + new Date(now - range.span * 1000).toISOString())).catch(() => null);
-    if (!answer || range !== ranges[chosen]) return;
-    past = answer;
-    draw();
+    [chosen, past] = [i, nothing];
+    redraw();
   }
 
   function draw() {
     const now = Date.now(), range = ranges[chosen], live = chosen === 0;
+    past = history.value || past;
+    put(tabs, ranges.map((r, i) => h("button", { type: "button", id: "range-" + i, class: "quiet", "aria-pressed": String(i === chosen), onclick: () => choose(i) }, r.label)));
     const points = live
       ? (state.samples.get(name) || []).map((x) => ({ t: Date.parse(x.time) / 1000, epoch: x.epoch, mean: x, most: x }))
       : past.points.map((p) => ({ t: Date.parse(p.time) / 1000 + past.step_seconds / 2, mean: p.mean, most: p.most }));
     all.forEach((f) => f.update(points, range, live ? 1 : past.step_seconds, now));
-    words.textContent = live ? "" : summary(past.points) || "No history for this period yet. Measurements are added at the end of each minute.";
+    put(words, !live && (summary(past.points) || shown(history, () => "No history for this period yet. Measurements are added at the end of each minute.", "span")));
     cost.hidden = !state.vms.get(name)?.ft && live;
   }
 
-  function tick() {
-    if (chosen && Date.now() - loaded > again) load(Date.now());
-    draw();
-  }
-  drawTabs();
-  return { element, tick };
+  return { element, draw };
 }
 
 // summary says for which part of the time a VM ran, was protected, and answered.

@@ -2,7 +2,7 @@
 // The files of a guest at a moment of its archive. Names stay as the API spells them, and go back to it that way.
 
 import { h, put, bytes, day, clock } from "./dom.js";
-import { ask, vmPath } from "./store.js";
+import { ask, vmPath } from "./api.js";
 import { putBackPanel } from "./putback.js";
 
 document.head.append(h("link", { rel: "stylesheet", href: "files.css" }));

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The rules of a VM's firewall, and the packets that were dropped.
 
-import { ask, vmPath } from "./store.js";
+import { ask, vmPath } from "./api.js";
 import { confirm, button } from "./actions.js";
 import { lines, linesOf } from "./checks.js";
 

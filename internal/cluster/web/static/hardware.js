@@ -2,7 +2,7 @@
 // How a VM boots, its CD-ROM drive, its network cards, and what happens when its guest crashes.
 
 import { h } from "./dom.js";
-import { ask, vmPath } from "./store.js";
+import { ask, vmPath } from "./api.js";
 import { confirm, run, button } from "./actions.js";
 
 // The daemon gives this label to every VM that boots through UEFI or BIOS, even if its image names the firmware.

@@ -47,17 +47,14 @@ function copyRow(c) {
 
 // healthList lists everything that a VM depends on.
 export function healthList(v) {
-  const stale = state.info.trouble || state.link === "lost";
-  const current = (c) => (!stale ? c : (state.link !== "lost" && component(c.kind, c.name)) || { ...c, state: "unknown" });
-  const rows = (v.health || []).map(current).map((c) => row(title(c), machine(c), statePill(c.state), trouble(c)));
-  const all = [...(stale ? [] : v.disk_copies || []).map(copyRow), ...rows];
+  const all = [...(v.disk_copies || []).map(copyRow), ...(v.health || []).map((c) => row(title(c), machine(c), statePill(c.state), trouble(c)))];
   return h("ol", { class: "health" }, all.length ? all : h("li", { class: "muted" }, "Nothing to check."));
 }
 
 // componentCards shows the cluster's components of some kinds, and the VMs that use each.
 export const componentCards = (...kinds) => (state.info.health || []).filter((c) => kinds.includes(c.kind)).map((c) => {
   const users = [...state.vms.values()].filter((v) => v.health?.some((d) => d.kind === c.kind && d.name === c.name)).map((v) => v.name);
-  return h("article", { class: "card server" }, h("header", {}, h("h3", {}, title(c)), statePill(c.state)),
+  return h("article", { class: "card server", "data-key": title(c) }, h("header", {}, h("h3", {}, title(c)), statePill(c.state)),
     h("p", { class: "muted small" }, [machine(c), users.length && "used by " + users.join(", ")].filter(Boolean).join(" · ")),
     failed(c) && h("p", { class: "bad-text small" }, trouble(c)));
 });

@@ -2,13 +2,13 @@
 // What is shown: log in, the cluster, a VM. Addresses are fragments, so that the server
 // need know nothing of them.
 
-import { h, put, toast } from "./dom.js";
-import { state, on, enter, login, logout, may, limited } from "./store.js";
+import { h, put, mount, toast } from "./dom.js";
+import { state, changes, followPaths, stopWatching, enter, login, logout, may, limited } from "./store.js";
 import { overview } from "./overview.js";
 import { vmPage } from "./vm.js";
 import { reportPage } from "./report.js";
 import { auditPage } from "./audit.js";
-import { confirm } from "./actions.js";
+import { confirm, closeDialogs } from "./actions.js";
 import { drawRunning } from "./tasks.js";
 
 const $ = (id) => document.getElementById(id);
@@ -26,17 +26,26 @@ function drawTop() {
     h("a", { href: "manual/", target: "_blank", id: "manual" }, "Manual"),
     h("button", { type: "button", class: "quiet", id: "help", onclick: help, "aria-label": "Keyboard shortcuts" }, "?"),
     me && me.by === "token" && h("button", { type: "button", class: "quiet", id: "logout", onclick: () => logout().catch((e) => toast(e.message, true)) }, "Log out"));
-  const { trouble, etcd_voters: voters, etcd_voters_heard: heard } = info;
-  const starting = info.conditions?.some((c) => c.kind === "daemon-starting");
-  const text = !me || starting ? "" : trouble ? "The cluster cannot be managed at the moment: " + trouble
-    : info.name === "" ? "This host is not in a cluster yet: run tandem cluster init, or tandem cluster join with a token."
-    : voters && heard * 2 <= voters ? `Only ${heard} of ${voters} etcd members are reachable. Without a quorum, no VM can start or fail over.` : "";
-  put($("banner"), text && h("p", {}, text));
+  put($("banner"), me && banner() && h("p", {}, banner()));
+}
+
+function banner() {
+  const { name, trouble, conditions } = state.info;
+  if (state.link === "lost") return `The connection to ${name || "the daemon"} is lost, so nothing here is current. This page reconnects by itself, and any other server shows the cluster too.`;
+  if (conditions?.some((c) => c.kind === "daemon-starting")) return "";
+  if (trouble) return "The cluster cannot be managed at the moment: " + trouble;
+  return name === "" ? "This host is not in a cluster yet: run tandem cluster init, or tandem cluster join with a token." : "";
+}
+
+function draw() {
+  followPaths();
+  drawTop();
+  drawRunning($("tasks"));
+  document.body.classList.toggle("unsure", state.link === "lost");
+  page?.draw();
 }
 
 function drawLogin() {
-  page?.close();
-  page = null;
   document.title = "tandem: log in";
   const input = h("input", { type: "password", id: "token", name: "token", autocomplete: "current-password", required: true, spellcheck: "false" });
   const trouble = h("p", { class: "note bad", role: "alert", hidden: true });
@@ -45,7 +54,6 @@ function drawLogin() {
     trouble.hidden = true;
     try {
       await login(input.value.trim());
-      route();
     } catch (err) {
       trouble.textContent = err.message;
       trouble.hidden = false;
@@ -53,14 +61,17 @@ function drawLogin() {
     }
   } }, h("h1", {}, "Log in"), h("input", { type: "text", name: "username", autocomplete: "username", value: "tandem", hidden: true, tabindex: -1 }), h("label", { for: "token" }, "Token"), input, trouble, h("button", { type: "submit", class: "main", id: "login" }, "Log in"),
     h("p", { class: "muted small" }, "To create a token, run this command on any host of the cluster: ", h("code", {}, "tandem cluster token create --role operate"), ". The role ", h("code", {}, "view"), " is read-only, ", h("code", {}, "operate"), " controls VMs and opens their consoles (unless you add ", h("code", {}, "--no-console"), "), and ", h("code", {}, "admin"), " may do everything."));
-  put($("main"), form);
+  mount($("main"), form);
   input.focus();
-  drawTop();
+  draw();
 }
 
 function route() {
+  closeDialogs();
+  stopWatching();
+  page?.close?.();
+  page = null;
   if (!state.me) return drawLogin();
-  page?.close();
   const [, name, tab] = /^#\/vm\/([^/]+)\/?(.*)$/.exec(location.hash) || [];
   const root = $("main"), report = /^#\/report\/?(.*)$/.exec(location.hash);
   try {
@@ -70,7 +81,7 @@ function route() {
     return;
   }
   document.title = (page.title ? page.title + " · " : "") + "tandem";
-  drawTop();
+  draw();
   scrollTo(0, 0);
 }
 
@@ -107,17 +118,12 @@ $("skip").addEventListener("click", (e) => {
   $("main").focus();
 });
 
-on((what, name) => {
-  drawRunning($("tasks"));
-  if (what === "me") return route();
-  if (["info", "link", "all"].includes(what)) drawTop();
-  page?.change(what, name);
-});
+changes.addEventListener("session", route);
+changes.addEventListener("draw", draw);
 
 (async function begin() {
   try {
     await enter();
-    route();
   } catch (e) {
     put($("main"), h("p", { class: "note bad" }, e.message));
     setTimeout(begin, 3000);

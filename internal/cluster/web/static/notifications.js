@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The targets of the cluster's notifications.
 
-import { h, put, toast } from "./dom.js";
-import { ask, may, limited } from "./store.js";
+import { h, put, toast, shown } from "./dom.js";
+import { ask } from "./api.js";
+import { watch, may, limited } from "./store.js";
 import { confirm, run, button } from "./actions.js";
 import { choice } from "./choice.js";
 
@@ -45,10 +46,10 @@ const add = (taken) => confirm({ title: "Add a notification target", yes: "Add",
   } });
 
 export function notificationsCard() {
-  const list = h("ol", { class: "disks targets" }, h("li", { class: "muted" }, "…"));
+  const list = h("ol", { class: "disks targets" });
   const element = h("section", { class: "card", id: "notifications", hidden: limited() },
-    h("div", { class: "bar" }, h("h2", {}, "Notifications"), button("add-target", "Add a target …", "admin", async () => (await add(targets)) && look())), list);
-  let targets = [], shown = "";
+    h("div", { class: "bar" }, h("h2", {}, "Notifications"), button("add-target", "Add a target …", "admin", async () => (await add(targets.value || [])) && look())), list);
+  const allowed = may("admin") && !limited(), targets = watch(() => allowed && "/notifications", { every: () => refreshEvery }), look = targets.refresh;
 
   async function test(t) {
     toast(`sending a test message to ${t.name} …`);
@@ -60,7 +61,7 @@ export function notificationsCard() {
       act: () => ask("DELETE", pathOf(t.name)) })) look();
   }
 
-  const row = (t) => h("li", {}, h("strong", {}, t.name),
+  const row = (t) => h("li", { "data-key": t.name }, h("strong", {}, t.name),
     h("span", { class: "place" }, t.address,
       t.every_seconds > 0 && h("p", { class: "muted small" }, "heartbeat every " + period(t.every_seconds)),
       t.remind_seconds > 0 && h("p", { class: "muted small" }, "reminder every " + period(t.remind_seconds)),
@@ -68,23 +69,7 @@ export function notificationsCard() {
       Boolean(t.waiting || t.trouble) && h("p", { class: t.trouble ? "bad-text small" : "muted small" }, [t.waiting && `${t.waiting} waiting`, t.trouble].filter(Boolean).join(": "))),
     h("span", { class: "actions" }, button("test-target-" + t.name, "Test", "admin", () => test(t)), button("remove-target-" + t.name, "Remove …", "admin", () => remove(t), { class: "hurts" })));
 
-  async function look() {
-    let trouble = "";
-    try {
-      targets = await ask("GET", "/notifications");
-    } catch (e) {
-      trouble = e.message;
-    }
-    const now = trouble || JSON.stringify(targets);
-    if (now !== shown) put(list, trouble || !targets.length ? h("li", { class: "muted" }, trouble || "There are no targets, so nobody is told when something fails.") : targets.map(row));
-    shown = now;
-  }
-
-  if (limited() || !may("admin")) {
-    put(list, h("li", { class: "muted" }, "Seeing and changing the targets needs the role admin."));
-    return { element, stop() {} };
-  }
-  look();
-  const timer = setInterval(look, refreshEvery);
-  return { element, stop: () => clearInterval(timer) };
+  const say = (text) => h("li", { class: "muted" }, text);
+  const rows = (all) => (all.length ? all.map(row) : say("There are no targets, so nobody is told when something fails."));
+  return { element, draw: () => put(list, allowed ? shown(targets, rows, "li") : say("Seeing and changing the targets needs the role admin.")) };
 }

@@ -1,25 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 // The cluster at a glance.
 
-import { h, put, seconds, rate, flow, bytes, percent } from "./dom.js";
-import { state, limited, newest, loadSamples } from "./store.js";
+import { h, put, mount, seconds, rate, flow, bytes, percent } from "./dom.js";
+import { state, watch, redraw, limited, newest, loadSamples } from "./store.js";
 import { nodeActions } from "./actions.js";
 import { createButton } from "./create.js";
 import { spark } from "./plot.js";
-import { failovers, troubleList } from "./history.js";
+import { incidentList } from "./history.js";
 import { answers } from "./answers.js";
 import { notificationsCard } from "./notifications.js";
 import { component, componentCards, failed, resync, singlePoints, statePill, trouble } from "./health.js";
-import { brief, clusterVerdict, level } from "./verdict.js";
+import { brief, clusterVerdict, level, unknownNote } from "./verdict.js";
 import { tasksCard } from "./tasks.js";
+import { deletedCard } from "./snapshots.js";
 import { lastDays } from "./report.js";
 
 // look is how a status word looks: a class and a sign, so that colour is not all.
 export function look(v) {
   if (v.deleted) return ["off", "○", "being deleted"];
   if (v.template) return ["plain", "◌", "template"];
-  if (v.protected && state.link === "lost") return ["wait", "◐", "unknown: connection lost"];
-  if (v.protected && state.info.trouble) return ["bad", "▲", "not protected: no arbiter"]; // v is from before etcd was lost
   const worst = level(v.conditions);
   if (worst) return [worst, worst === "bad" ? "▲" : "◐", v.status];
   if (v.protected) return ["good", "●", v.status];
@@ -65,7 +64,7 @@ const now = [
 ];
 
 function foot(v) {
-  const x = v.backup && newest(v.name);
+  const x = v.backups_ready > 0 && newest(v.name);
   return h("p", { class: "muted small foot" }, `epoch ${v.epoch} · ${v.spec.cpus} CPU${v.spec.cpus > 1 ? "s" : ""} · ${bytes(v.spec.memory)}` + (x ? ` · lag ${seconds(x.execution_lag_seconds)}` : ""));
 }
 
@@ -79,9 +78,9 @@ function figures(v) {
 }
 
 function card(v, days) {
-  return h("article", { class: "card vm", "data-vm": v.name },
+  return h("article", { class: "card vm" + (state.unknown.has(v.name) ? " unsure" : ""), "data-vm": v.name, "data-key": v.name },
     h("header", {}, h("h3", {}, h("a", { href: "#/vm/" + encodeURIComponent(v.name), id: "vm-" + v.name }, v.name)), address(v), h("span", { class: "pills" }, pill(v), service(v))),
-    brief(v), filling(v), resync(v), singlePoints(v, true), answers(v),
+    unknownNote(v), brief(v), filling(v), resync(v), singlePoints(v, true), answers(v),
     h("p", { class: "pair" }, copy("primary", v.primary), h("span", { class: "arrow", "aria-hidden": "true" }, "⇄"), copy("backup", v.backup), ...(v.more_backups || []).map((c) => copy("backup", c))),
     v.primary && h("dl", { class: "figures" }, figures(v)),
     days, foot(v));
@@ -98,7 +97,7 @@ function nodeState(n) {
 function host(n) {
   const used = Math.max(0, n.memory - n.memory_left), part = n.memory ? used / n.memory : 0;
   const word = nodeState(n), c = component(n.witness ? "witness" : "host", n.name);
-  return h("article", { class: "card host" },
+  return h("article", { class: "card host", "data-key": n.name },
     h("header", {}, h("h3", {}, n.name, n.self && h("small", {}, " this node")), statePill(word, n.witness ? "witness " + word : word)),
     c && failed(c) && h("p", { class: "bad-text small" }, trouble(c)),
     h("p", { class: "muted small" }, [n.address, n.domain && "domain " + n.domain, n.etcd && "etcd " + n.etcd, n.evacuation && (n.maintenance === "entering" ? "evacuating, must stay on" : "evacuated"), n.cordoned && "cordoned", n.program && "tandem " + n.program].filter(Boolean).join(" · ")),
@@ -119,8 +118,8 @@ const byName = (a, b) => a.name.localeCompare(b.name, undefined, { numeric: true
 
 function whyNoVMs() {
   if (state.vms.size) return "No VM matches the filter.";
-  if (state.info.trouble) return "The VMs cannot be listed while etcd is unavailable.";
-  return state.loaded ? "No VMs yet." : "Loading the VMs …";
+  if (!state.loaded) return "Loading …";
+  return state.info.trouble ? "The VMs cannot be listed while etcd is unavailable." : "No VMs yet.";
 }
 
 const maxAsked = 24; // VMs whose last minutes are asked for; of others only what comes from now on is shown
@@ -128,69 +127,45 @@ const maxAsked = 24; // VMs whose last minutes are asked for; of others only wha
 export function overview(root) {
   const asked = new Set();
   const sums = h("dl", { class: "sums" }), vms = h("div", { class: "grid" }), hosts = h("div", { class: "grid hosts" });
-  const filter = h("input", { type: "search", id: "filter", placeholder: "Filter VMs  ( / )", "aria-label": "Filter VMs", oninput: () => drawVMs() });
+  const filter = h("input", { type: "search", id: "filter", placeholder: "Filter VMs  ( / )", "aria-label": "Filter VMs", oninput: redraw });
   const attention = h("div"), servers = h("section"), outages = h("section", { class: "card outages" });
-  const make = h("span", {}, createButton()), notifications = notificationsCard(), tasks = tasksCard("", 8), days = lastDays(() => drawVMs());
-  put(root, h("h1", { class: "sr" }, "Cluster"), sums, attention,
-    h("div", { class: "bar" }, h("h2", {}, "VMs"), filter, make), vms,
+  const notifications = notificationsCard(), tasks = tasksCard("", 8), deleted = deletedCard(), daysOf = lastDays();
+  const incidents = watch(() => "/incidents", { stale: (kind) => kind === "event" || kind === "gone", every: () => 60000 });
+  mount(root, h("h1", { class: "sr" }, "Cluster"), attention, sums,
+    h("div", { class: "bar" }, h("h2", {}, "VMs"), filter, h("span", {}, createButton())), vms, deleted.element,
     h("h2", {}, "Hosts"), hosts, servers, outages, tasks.element, notifications.element);
+  let order = [];
 
   function drawSums() {
-    const nodes = [...state.nodes.values()].filter((n) => !n.witness), list = [...state.vms.values()];
-    const up = nodes.filter((n) => nodeState(n) === "up").length, wanted = list.filter((v) => v.power && v.ft), safe = wanted.filter((v) => v.protected && state.link !== "lost" && !state.info.trouble).length;
-    const past = [...state.events.values()].reduce((n, e) => n + failovers(e, Date.now() - 86400e3).length, 0);
+    const nodes = [...state.nodes.values()].filter((n) => !n.witness), wanted = [...state.vms.values()].filter((v) => v.power && v.ft);
+    const up = nodes.filter((n) => n.state === "up").length, safe = wanted.filter((v) => v.protected).length;
     const { etcd_voters: voters, etcd_voters_heard: heard } = state.info;
-    const count = (label, value, of, bad) => h("div", { class: bad ? "bad" : "" }, h("dt", {}, label), h("dd", {}, String(value), of !== null && h("small", {}, ` of ${of}`)));
-    put(sums, nodes.length > 0 && count("hosts up", up, nodes.length, up < nodes.length), count("VMs protected", safe, wanted.length, safe < wanted.length),
-      !state.info.trouble && [voters > 0 && count("etcd voters reachable", heard, voters, heard < voters), count("unplanned failovers in 24 h", past, null, false)]);
+    const count = (label, value, of) => h("div", { class: value < of && "bad", "data-key": label }, h("dt", {}, label), h("dd", {}, value, of !== undefined && h("small", {}, ` of ${of}`)));
+    put(sums, state.loaded && !state.info.trouble && [count("hosts up", up, nodes.length), count("VMs protected", safe, wanted.length),
+      voters > 0 && count("etcd voters reachable", heard, voters), count("unplanned failovers in 24 h", incidents.value?.failovers ?? "–")]);
   }
+  // The cards keep their order while somebody points at them or has selected something in them.
   function drawVMs() {
+    const inUse = vms.matches(":hover, :focus-within") || (!getSelection().isCollapsed && vms.contains(getSelection().anchorNode));
+    order = [...new Set([...(inUse ? order : []), ...[...state.vms.values()].sort(byNeed).map((v) => v.name)])].filter((name) => state.vms.has(name));
     const want = filter.value.trim().toLowerCase();
-    const list = [...state.vms.values()].filter((v) => [v.name, addressOf(v), v.status, v.primary?.node, v.backup?.node, ...(v.more_backups || []).map((c) => c.node)].join(" ").toLowerCase().includes(want)).sort(byNeed);
-    put(vms, list.length ? list.map((v) => card(v, days.of(v.name))) : h("p", { class: "muted" }, whyNoVMs()));
+    const list = order.map((name) => state.vms.get(name)).filter((v) => [v.name, addressOf(v), v.status, v.primary?.node, v.backup?.node, ...(v.more_backups || []).map((c) => c.node)].join(" ").toLowerCase().includes(want));
+    put(vms, list.length ? list.map((v) => card(v, daysOf(v.name))) : h("p", { class: "muted" }, whyNoVMs()));
   }
-  const drawHosts = () => put(hosts, state.nodes.size ? [...state.nodes.values()].sort(byName).map(host) : componentCards("host", "witness"));
   function drawHealth() {
+    const cards = componentCards("store", "switch", "link"), troubles = incidents.value?.newest || [];
     put(attention, clusterVerdict());
-    const cards = componentCards("store", "switch", "link");
+    put(hosts, state.nodes.size ? [...state.nodes.values()].sort(byName).map(host) : componentCards("host", "witness"));
     put(servers, h("h2", {}, "Stores, switches and links"), h("div", { class: "grid" }, cards));
-    const troubles = troubleList(state.outages, state.events);
-    put(outages, h("h2", {}, "Outages, crashes and restarts"), troubles);
-    servers.hidden = !cards.length;
-    outages.hidden = !troubles.children.length;
+    put(outages, h("h2", {}, "Outages, crashes and restarts"), incidentList(troubles));
+    [attention.hidden, servers.hidden, outages.hidden] = [!attention.firstChild, !cards.length, !troubles.length];
   }
-  function tick() {
-    for (const e of vms.querySelectorAll("[data-vm]")) {
-      const v = state.vms.get(e.dataset.vm);
-      const into = e.querySelector(".figures"), port = v && service(v);
-      if (v && into) put(into, figures(v));
-      if (v) e.querySelector(".foot").replaceWith(foot(v));
-      if (port) e.querySelector(".service")?.replaceWith(port);
-    }
-  }
-  const draw = () => (drawSums(), drawVMs(), drawHosts(), drawHealth());
   function loadPast() {
     const running = [...state.vms.values()].filter((v) => v.primary?.state === "running" && !asked.has(v.name));
     for (const v of running.slice(0, maxAsked - asked.size)) {
       asked.add(v.name);
-      loadSamples(v.name).catch(() => {});
+      loadSamples(v.name);
     }
   }
-  draw();
-  loadPast();
-  return {
-    title: "",
-    change(what) {
-      tasks.draw();
-      if (what === "tasks") return;
-      if (what === "tick") return tick();
-      if (what === "all") loadPast();
-      if (what === "all" || what === "info" || what === "link") return draw();
-      if (what === "node") drawHosts();
-      if (what === "vm") drawVMs();
-      drawHealth();
-      drawSums();
-    },
-    close: () => (notifications.stop(), days.stop()),
-  };
+  return { title: "", draw: () => [loadPast, drawSums, drawVMs, drawHealth, deleted.draw, tasks.draw, notifications.draw].forEach((draw) => draw()) };
 }

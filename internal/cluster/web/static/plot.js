@@ -54,9 +54,9 @@ function runs(points, step) {
 // most} anew; the area behind a line reaches up to its peaks.
 export function plot({ title, about, lines, format, least, most, scale = 1, kind }) {
   const value = h("output", { class: "value" }, "–");
-  const body = svg("svg", { viewBox: `0 0 ${W} ${H}`, role: "img", preserveAspectRatio: "none" });
   const note = svg("text", { class: "readout", x: W - 4, y: 12, "text-anchor": "end" });
   const hair = svg("line", { class: "hair", y1: top, y2: H - bottom, visibility: "hidden" });
+  const drawing = svg("g"), body = svg("svg", { viewBox: `0 0 ${W} ${H}`, role: "img", preserveAspectRatio: "none" }, drawing, hair, note);
   const figure = h("figure", { class: "plot " + kind }, h("figcaption", {}, h("span", {}, title, about && h("small", {}, " " + about)), value), body);
   let drawn = [], x = () => 0, live = true;
   const known = (v) => v !== undefined && v !== null;
@@ -105,13 +105,13 @@ export function plot({ title, about, lines, format, least, most, scale = 1, kind
       svg("line", { class: "mark", x1: x(p.t), x2: x(p.t), y1: top, y2: H - bottom }),
       svg("text", { class: "mark", x: Math.min(x(p.t) + 4, W - 4), y: 12, "text-anchor": x(p.t) > W - 60 ? "end" : "start" }, "epoch " + p.epoch),
     ]);
-    put(body, grid, times, paths, changes, hair, note);
+    put(drawing, grid, times, paths, changes);
     const last = drawn[drawn.length - 1], fresh = last && end - last.t < 5;
     const mean = (l) => {
       const some = drawn.filter((p) => known(l.of(p.mean)));
       return some.length ? some.reduce((n, p) => n + l.of(p.mean), 0) / some.length : null;
     };
-    value.textContent = live ? (fresh ? say((l) => l.of(last.mean)) : "–") : drawn.length ? "on average " + say(mean) : "–";
+    put(value, live ? (fresh ? say((l) => l.of(last.mean)) : "–") : drawn.length ? "on average " + say(mean) : "–");
     body.setAttribute("aria-label", `${title}: ${value.textContent}${live ? " now" : ""}, at most ${lines.map((l, i) => (l.name ? l.name + " " : "") + format(peaks[i])).join(", ")} in the last ${range.label}`);
   }
   return { figure, update };

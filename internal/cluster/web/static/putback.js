@@ -2,7 +2,7 @@
 // Puts a path back into a running guest: a dry run shows what differs, and the user confirms that.
 
 import { h, put, bytes, when } from "./dom.js";
-import { ask, vmPath } from "./store.js";
+import { ask, vmPath } from "./api.js";
 import { confirm, button } from "./actions.js";
 
 const maxLines = 200;

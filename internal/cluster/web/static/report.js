@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The record of outages: a bar of days for each VM, and a month's report that can be printed.
 
-import { h, put } from "./dom.js";
-import { ask } from "./store.js";
+import { h, put, mount, shown } from "./dom.js";
+import { watch } from "./store.js";
 
 const expected = (s) => s.served + s.down + s.unobserved;
 
@@ -32,45 +32,35 @@ function bar(a) {
 
 const shownDays = 30, refresh = 60e3;
 
-// lastDays keeps the bars of the overview, and calls changed when it has new ones.
-export function lastDays(changed) {
-  let vms = [], timer = 0, over = false;
-  (async function load() {
-    const answer = await ask("GET", "/report?days=" + shownDays).catch(() => null);
-    if (over) return;
-    vms = answer?.vms || [];
-    timer = setTimeout(load, answer ? refresh : refresh / 6);
-    changed();
-  })();
-  return {
-    of(name) {
-      const a = vms.find((x) => x.vm === name);
-      return a && h("div", { class: "past" }, bar(a),
-        h("p", { class: "muted small" }, h("span", {}, `${shownDays} days`), expected(a.seconds) > 0 && h("a", { href: "#/report" }, `served ${share(a.seconds.served, a.seconds)}`)));
-    },
-    stop: () => ((over = true), clearTimeout(timer)),
+// lastDays returns a function that draws a VM's bar for the overview.
+export function lastDays() {
+  const report = watch(() => "/report?days=" + shownDays, { stale: (kind) => kind === "added", every: () => refresh });
+  return (name) => {
+    const a = report.value?.vms.find((x) => x.vm === name);
+    return a && h("div", { class: "past" }, bar(a),
+      h("p", { class: "muted small" }, h("span", {}, `${shownDays} days`), expected(a.seconds) > 0 && h("a", { href: "#/report" }, `served ${share(a.seconds.served, a.seconds)}`)));
   };
 }
 
+// table labels each cell, because a narrow screen shows the cells of a row below each other.
 export const table = (headings, rows) => h("div", { class: "scroll" },
-  h("table", {}, h("thead", {}, h("tr", {}, headings.map((x) => h("th", { scope: "col" }, x)))), h("tbody", {}, rows.map((row) => h("tr", {}, row.map((x) => h("td", {}, x)))))));
+  h("table", {}, h("thead", {}, h("tr", {}, headings.map((x) => h("th", { scope: "col" }, x)))), h("tbody", {}, rows.map((row) => h("tr", {}, row.map((x, at) => h("td", { "data-label": headings[at] }, x)))))));
 
-const pauseTexts = { failover: "It lost its primary, and failed over to ", "backup-lost": "It lost a backup, and continued on ", move: "It moved to " };
+const sentence = (text) => text[0].toUpperCase() + text.slice(1);
 
 function section(a, from) {
-  const why = (o) => (o.state === "down" ? "down: " + (o.causes || []).join(", then ") : "unobserved: no server could test it") + (o.ongoing ? " (ongoing)" : "");
   const recorded = expected(a.seconds) + a.seconds.off > 0;
-  return h("section", { class: "card", "data-report": a.vm }, h("h2", {}, a.vm), bar(a),
+  return h("section", { class: "card", "data-report": a.vm, "data-key": a.vm }, h("h2", {}, a.vm), bar(a),
     (!recorded || Date.parse(a.from) > Date.parse(from)) && h("p", { class: "muted small" }, recorded ? `Its record begins at ${stamp(a.from)}.` : "It has no record in this month."),
-    a.outages.length ? [h("h3", {}, "Outages"), table(["From", "To", "Length", "Cause"], a.outages.map((o) => [stamp(o.from), stamp(o.to), length(o.seconds), why(o)]))] : recorded && h("p", {}, "It had no outage."),
+    a.outages.length ? [h("h3", {}, "Outages"), table(["From", "To", "Length", "Cause"], a.outages.map((o) => [stamp(o.from), stamp(o.to), length(o.seconds), sentence(o.text)]))] : recorded && h("p", {}, "It had no outage."),
     a.pauses.length > 0 && [h("h3", {}, "Pauses through which it kept its connections"),
-      table(["Time", "Length", "What happened"], a.pauses.map((p) => [stamp(p.time), p.milliseconds ? p.milliseconds + " ms" : "–", (pauseTexts[p.kind] || p.kind + ": ") + p.host]))],
+      table(["Time", "Length", "What happened"], a.pauses.map((p) => [stamp(p.time), p.milliseconds ? p.milliseconds + " ms" : "–", sentence(p.text)]))],
     a.unlisted_pauses && h("p", { class: "muted small" }, `${a.unlisted_pauses} shorter pauses are not listed.`));
 }
 
 function summary(r) {
-  const row = ({ vm, seconds: s, outages, pauses }) => [vm, share(s.served, s), share(s.protected, s), length(s.down), length(s.unobserved), length(s.off),
-    String(outages.filter((o) => o.state === "down").length), String(pauses.filter((p) => p.kind !== "move" && !p.in_outage).length)];
+  const row = ({ vm, seconds: s, times_down: outages = 0, failures_spared: spared = 0 }) =>
+    [vm, share(s.served, s), share(s.protected, s), length(s.down), length(s.unobserved), length(s.off), outages, spared];
   return h("section", { class: "card", id: "report-summary" },
     h("p", { class: "muted" }, `From ${stamp(r.from)} to ${stamp(r.to)} (UTC${/[+-]\d\d:\d\d$/.exec(r.to) || ""}). The shares are of the time in which a VM should have run.`),
     r.vms.length ? table(["VM", "Served", "Protected", "Down", "Unobserved", "Off", "Outages", "Failures spared"], r.vms.map(row)) : h("p", {}, "There are no VMs."));
@@ -78,12 +68,13 @@ function summary(r) {
 
 // reportPage shows a month such as 2027-01, or the current one.
 export function reportPage(root, month) {
-  const body = h("div", { class: "report" }, h("p", { class: "muted" }, "Loading the report …"));
+  const body = h("div", { class: "report" });
   const input = h("input", { type: "month", id: "month", value: month, placeholder: "2027-01", "aria-label": "Month", onchange: () => (location.hash = "#/report/" + input.value) });
-  put(root, h("div", { class: "bar" }, h("h1", {}, "Availability"), input, h("button", { type: "button", id: "print", onclick: () => print() }, "Print")), body);
-  ask("GET", "/report?month=" + encodeURIComponent(month)).then((r) => {
-    input.value = r.from.slice(0, 7);
-    put(body, summary(r), r.vms.map((a) => section(a, r.from)));
-  }, (e) => put(body, h("p", { class: "note bad" }, e.message)));
-  return { title: "Availability", change() {}, close() {} };
+  mount(root, h("div", { class: "bar" }, h("h1", {}, "Availability"), input, h("button", { type: "button", id: "print", onclick: () => print() }, "Print")), body);
+  const report = watch(() => "/report?month=" + encodeURIComponent(month), { every: () => refresh });
+  function draw() {
+    if (!month && report.value) input.defaultValue = report.value.from.slice(0, 7);
+    put(body, shown(report, (r) => [summary(r), r.vms.map((a) => section(a, r.from))]));
+  }
+  return { title: "Availability", draw };
 }

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The snapshots of a VM, on whichever hosts they lie.
 
-import { h, put, bytes, when } from "./dom.js";
-import { state, ask, vmPath } from "./store.js";
+import { h, put, bytes, when, shown } from "./dom.js";
+import { ask, vmPath } from "./api.js";
+import { state, watch, eventOf } from "./store.js";
 import { confirm, run, button, destroys, destroying } from "./actions.js";
 import { clone } from "./create.js";
 
@@ -28,20 +29,9 @@ function status(s) {
 export function snapshotsCard(name) {
   const root = h("ol", { class: "disks" }), bar = h("span", { class: "actions" }), by = h("div");
   const element = h("section", { class: "card" }, h("div", { class: "bar" }, h("h2", {}, "Snapshots"), bar), by, root);
-  let list = null, trouble = "", timer = 0, over = false;
-
-  async function look() {
-    clearTimeout(timer);
-    try {
-      list = await ask("GET", vmPath(name, "/snapshots"));
-      trouble = "";
-    } catch (e) {
-      trouble = e.message;
-    }
-    if (over) return;
-    timer = setTimeout(look, list?.some(changing) ? soon : list?.some(alone) ? 5 * soon : later);
-    draw();
-  }
+  const snapshots = watch(() => vmPath(name, "/snapshots"), { stale: (kind, m) => kind === "tasks" || eventOf(name)(kind, m),
+    every: (list) => (list?.some(changing) ? soon : list?.some(alone) ? 5 * soon : later) });
+  const look = snapshots.refresh;
 
   async function take(v) {
     if (await run(`a snapshot of ${v.name} is being taken`, "POST", vmPath(name, "/snapshots"))) look();
@@ -82,14 +72,23 @@ export function snapshotsCard(name) {
   function draw() {
     const v = state.vms.get(name);
     put(bar, v && button("snapshot", "Take a snapshot", "operate", () => take(v)), v && button("schedule", "Schedule …", "admin", () => plan(v)));
-    put(by, schedule(v?.schedule));
-    put(root, trouble ? h("li", { class: "muted" }, trouble) : !list ? h("li", { class: "muted" }, "…")
-      : !list.length ? h("li", { class: "muted" }, "No snapshots yet. A snapshot saves the VM's memory and disks at one instant, without stopping the VM.")
-      : list.slice().reverse().map((s) => h("li", { class: "snapshot" }, h("span", { class: "place" }, when(new Date(s.taken))), status(s),
+    put(by, v ? schedule(v.schedule) : h("p", { class: "muted" }, "To make a VM from one, run ", h("code", {}, `tandem snapshot export ${name} SNAPSHOT FILE`), " and ", h("code", {}, "tandem snapshot import FILE"), "."));
+    put(root, shown(snapshots, (list) => !list.length ? h("li", { class: "muted" }, "No snapshots yet. A snapshot saves the VM's memory and disks at one instant, without stopping the VM.")
+      : list.toReversed().map((s) => h("li", { class: "snapshot", "data-key": s.name }, h("span", { class: "place" }, when(new Date(s.taken)), !v && h("small", {}, h("br"), s.name)), status(s),
           h("span", { class: "actions" }, v && s.state === "whole" && [button("back-" + s.name, "Restore …", "admin", () => restore(v, s), destroys(v)), button("clone-" + s.name, "Clone …", "admin", () => clone(v, s.name))],
-            s.state === "whole" && button("delete-" + s.name, "Delete", "admin", () => remove(s), { class: "hurts" })))));
+            s.state === "whole" && button("delete-" + s.name, "Delete", "admin", () => remove(s), { class: "hurts" })))), "li"));
   }
-  draw();
-  look();
-  return { element, draw, stop: () => ((over = true), clearTimeout(timer)) };
+  return { element, draw, any: () => snapshots.value?.length > 0 };
+}
+
+// deletedCard leads to the snapshots of VMs that no longer exist.
+export function deletedCard() {
+  const element = h("section", { class: "card", id: "deleted-vms", hidden: true });
+  const names = watch(() => "/deleted-vms", { stale: (kind, m) => ["gone", "added"].includes(kind) || (kind === "event" && m.vm && !state.vms.has(m.vm)), every: () => later });
+  function draw() {
+    const list = (names.value || []).filter((name) => !state.vms.has(name));
+    element.hidden = !list.length;
+    put(element, h("h2", {}, "Snapshots of deleted VMs"), h("p", { class: "actions" }, list.map((name) => h("a", { href: "#/vm/" + encodeURIComponent(name), "data-key": name }, name))));
+  }
+  return { element, draw };
 }

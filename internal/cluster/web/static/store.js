@@ -1,86 +1,103 @@
 // SPDX-License-Identifier: Apache-2.0
-// The API, and what is known of the cluster. The stream keeps it true.
+// What is known of the cluster. One stream keeps it true: it carries the hosts and the VMs, and says when anything else is out of date.
 
-export const state = { me: null, info: {}, nodes: new Map(), vms: new Map(), events: new Map(), samples: new Map(), outages: [], link: "connecting", loaded: false };
+import { ask, session, vmPath } from "./api.js";
+
+export const state = {
+  me: null, info: {}, nodes: new Map(), vms: new Map(), samples: new Map(),
+  link: "connecting", // or live, or lost
+  loaded: false, // the lists have arrived at least once
+  unknown: new Set(), // the VMs of which this host can say nothing new, because it has no etcd
+};
 
 const keptSamples = 300;
 const roles = ["view", "operate", "admin"];
-const listeners = new Set();
-
-// on calls f(what, name) after each change, until the function that it returns is called.
-export function on(f) {
-  listeners.add(f);
-  return () => listeners.delete(f);
-}
-const changed = (what, name) => listeners.forEach((f) => f(what, name));
 
 export const may = (role) => !!state.me && roles.indexOf(state.me.role) >= roles.indexOf(role);
 
 // limited says that the token is for some VMs only, so that it cannot change hosts or see the outages of the cluster.
 export const limited = () => !!state.me?.vms;
 
-export class Problem extends Error {
-  constructor(status, text) {
-    super(text);
-    this.status = status;
+// changes gets the event "session" after a login or its end, and "draw" when anything else may have changed.
+export const changes = new EventTarget();
+
+let due = false, pressed = false;
+
+// redraw asks for the page to be drawn. That waits while a mouse button is down, or the target of the click could move away.
+export function redraw() {
+  if (!due) setTimeout(drawNow);
+  due = true;
+}
+
+function drawNow() {
+  if (!due || pressed) return;
+  due = false;
+  changes.dispatchEvent(new Event("draw"));
+}
+
+function release() {
+  if (pressed) setTimeout(drawNow); // after the click
+  pressed = false;
+}
+
+addEventListener("pointerdown", (e) => (pressed = e.button === 0 && !e.target.closest("select, canvas")), true);
+addEventListener("pointermove", (e) => e.buttons || release(), true);
+for (const type of ["pointerup", "pointercancel", "contextmenu", "blur"]) addEventListener(type, release);
+setInterval(redraw, 1000); // for ages and time axes
+
+const watched = new Set();
+
+// watch keeps the answer to a GET up to date, until the user leaves the page. It has a value, or an error, or neither while it loads.
+// path returns what to ask for, or nothing for the time being. stale(kind, message) says whether a message of the stream outdates
+// the answer, and every(value) after how many ms it is out of date in any case.
+export function watch(path, { stale, every } = {}) {
+  let asked, busy = false, again = false, timer = 0;
+  async function refresh() {
+    clearTimeout(timer);
+    if (!watched.has(w) || !asked || state.link === "lost") return;
+    if ((again = busy)) return;
+    busy = true;
+    const mine = asked, answer = await ask("GET", mine).then((value) => ({ value, error: null }), (error) => ({ error }));
+    busy = false;
+    if (mine === asked) Object.assign(w, answer);
+    redraw();
+    const passing = answer.error && (answer.error.status === 0 || answer.error.status >= 500);
+    const wait = again ? 250 : passing ? 5000 : every?.(w.value);
+    if (wait) timer = setTimeout(refresh, wait);
   }
+  const w = { value: undefined, error: null, refresh,
+    hear: (kind, message) => (kind === "reset" || stale?.(kind, message)) && refresh(),
+    follow() {
+      if (asked === (path() || "")) return;
+      [asked, w.value, w.error] = [path() || "", undefined, null];
+      refresh();
+    } };
+  watched.add(w);
+  w.follow();
+  return w;
 }
 
-// ask asks the API.
-async function request(method, path, body) {
-  const options = { method, credentials: "same-origin", cache: "no-store" };
-  if (body !== undefined) {
-    options.headers = { "Content-Type": "application/json" };
-    options.body = JSON.stringify(body);
-  }
-  let answer;
-  try {
-    answer = await fetch("/v1" + path, options);
-  } catch {
-    throw new Problem(0, "the node does not answer: is its daemon running?");
-  }
-  if (answer.ok) return answer;
-  if (answer.status === 401 && path !== "/session") leave();
-  throw new Problem(answer.status, (await valueOf(answer)).error || "the node answered with HTTP status " + answer.status);
-}
+export const followPaths = () => watched.forEach((w) => w.follow());
+export const stopWatching = () => watched.clear();
+const tell = (kind, message) => watched.forEach((w) => w.hear(kind, message));
 
-const valueOf = (answer) => answer.json().catch(() => ({})); // it may be empty
+// eventOf is for what a new event of a VM outdates.
+export const eventOf = (name) => (kind, message) => kind === "event" && message.vm === name;
 
-export const ask = async (method, path, body) => valueOf(await request(method, path, body));
-
-// download saves an answer as a file.
-export async function download(path, name) {
-  const answer = await request("GET", path);
-  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(await answer.blob()), download: name });
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60000);
-}
-
-export const vmPath = (name, rest = "") => "/vms/" + encodeURIComponent(name) + rest;
-
-// socketTo opens a WebSocket to a path of the API.
-export function socketTo(path) {
-  const s = new WebSocket((location.protocol === "https:" ? "wss://" : "ws://") + location.host + "/v1" + path);
-  s.binaryType = "arraybuffer";
-  return s;
-}
-
-// enter finds out who we are, and follows the cluster; false: somebody must log in.
+// enter finds out who we are, and follows the cluster if somebody has logged in.
 export async function enter() {
   try {
     state.me = await ask("GET", "/session");
+    follow();
   } catch (e) {
     if (e.status !== 401) throw e;
-    leave();
-    return false;
   }
-  follow();
-  return true;
+  changes.dispatchEvent(new Event("session"));
 }
 
 export async function login(token) {
   await ask("POST", "/session", { token });
-  return enter();
+  await enter();
 }
 
 export async function logout() {
@@ -89,133 +106,130 @@ export async function logout() {
 }
 
 function leave() {
-  stream?.close();
-  stream = null;
   if (!state.me) return;
-  state.me = null;
-  state.outages = [];
-  state.loaded = false;
-  delete state.info.tasks;
-  for (const m of [state.nodes, state.vms, state.events, state.samples]) m.clear();
-  changed("me");
+  hangUp();
+  Object.assign(state, { me: null, info: {}, link: "connecting", loaded: false });
+  for (const m of [state.nodes, state.vms, state.samples, state.unknown]) m.clear();
+  changes.dispatchEvent(new Event("session"));
 }
+session.addEventListener("ended", leave);
 
-let stream = null;
-let waiting = null; // messages that came while how things are was being asked for
+const quiet = 3000, patience = 7000, retry = 1000; // ms
+let stream = null, watchdog = 0, reloading = 0;
+let waiting = null; // messages that came while the lists were being asked for
 
-function link(word) {
-  if (state.link === word) return;
-  state.link = word;
-  changed("link");
-}
-
-function follow() {
+function hangUp() {
   stream?.close();
+  stream = waiting = null;
+  clearTimeout(watchdog);
+  clearTimeout(reloading);
+}
+
+// follow opens a new stream, which begins with a reset.
+function follow() {
+  hangUp();
   const s = (stream = new EventSource("/v1/stream"));
-  s.onopen = () => link("live");
-  s.onerror = () => {
-    if (s !== stream) return;
-    link("lost");
-    if (s.readyState !== EventSource.CLOSED) return; // it tries again by itself
-    enter().catch(() => setTimeout(s.onerror, 3000));
-  };
-  s.addEventListener("reset", () => reload(s));
-  for (const kind of ["info", "node", "vm", "gone", "event", "tick"]) {
+  s.onerror = () => lose(s);
+  for (const kind of ["reset", "info", "node", "vm", "gone", "event", "tick"]) {
     s.addEventListener(kind, (e) => {
-      link("live");
-      const v = JSON.parse(e.data);
-      if (waiting) waiting.push([kind, v]);
-      else take(kind, v);
+      expectMore(s);
+      if (kind === "reset") reload(s);
+      else if (waiting) waiting.push([kind, JSON.parse(e.data)]);
+      else take(kind, JSON.parse(e.data));
     });
   }
+  expectMore(s);
 }
 
-// reload asks for how things are; what the stream says meanwhile is newer.
+const answers = () => ask("GET", "/session", undefined, AbortSignal.timeout(patience)).then(() => true, () => false);
+
+// expectMore asks the daemon for a sign of life if the stream stays quiet. A server that loses its power closes no connection.
+function expectMore(s) {
+  clearTimeout(watchdog);
+  const mine = (watchdog = setTimeout(async () => {
+    const alive = await answers();
+    if (s === stream && mine === watchdog) (alive ? expectMore : lose)(s);
+  }, quiet));
+}
+
+function lose(s) {
+  if (s !== stream) return;
+  hangUp();
+  state.link = "lost";
+  redraw();
+  const me = state.me;
+  (async function reconnect() {
+    const alive = await answers(); // this also finds out that the token has expired
+    if (state.me === me) watchdog = setTimeout(alive ? follow : reconnect, retry);
+  })();
+}
+
+const byName = (list) => new Map(list.map((x) => [x.name, x]));
+
+// reload asks for the lists. Without etcd, the daemon knows only the copies on its own host, and the stream does not carry those.
 async function reload(s) {
-  waiting = [];
+  clearTimeout(reloading);
+  const late = (waiting ||= []), turn = (s.turn = {});
+  let lists = null;
   try {
-    const [info, nodes, vms] = await Promise.all([ask("GET", "/info"), ask("GET", "/nodes"), ask("GET", "/vms")]);
-    state.info = info;
-    state.nodes = new Map(nodes.map((n) => [n.name, n]));
-    state.vms = new Map(vms.map((v) => [v.name, v]));
-    state.loaded = true;
-    const known = [...state.events.keys()].filter((name) => state.vms.has(name));
-    state.events.clear();
-    await Promise.all([...new Set([...known, ...state.vms.keys()].slice(0, 100))].map(loadEvents));
-    state.outages = limited() ? [] : await ask("GET", "/events");
-    await Promise.all([...state.samples.keys()].map((name) => loadSamples(name)));
+    const info = await ask("GET", "/info");
+    lists = [info, ...(await Promise.all(info.trouble || !info.name ? [ask("GET", "/here/vms")] : [ask("GET", "/vms"), ask("GET", "/nodes")]))];
   } catch (e) {
-    if (e.status === 503) await loadWithoutEtcd().catch(() => {});
-    if (s === stream && e.status !== 401) setTimeout(() => s === stream && reload(s), 3000);
+    if (!e.status) return lose(s);
   }
-  const late = waiting;
+  if (s !== stream || turn !== s.turn) return;
+  if (lists) {
+    const [info, vms, nodes] = lists, known = byName(vms), missed = nodes || state.link !== "live";
+    state.unknown = new Set(nodes ? [] : [...state.vms.keys()].filter((name) => !known.has(name)));
+    Object.assign(state, { info, link: "live", loaded: true, vms: nodes ? known : new Map([...state.vms, ...known]), nodes: nodes ? byName(nodes) : state.nodes });
+    if (missed) tell("reset");
+  }
+  if (!lists?.[2]) reloading = setTimeout(reload, quiet, s);
   waiting = null;
   late.forEach(([kind, v]) => take(kind, v));
-  changed("all");
+  redraw();
 }
 
-// loadWithoutEtcd asks for what the daemon knows by itself: its own checks, and the copies on its host.
-async function loadWithoutEtcd() {
-  state.info = await ask("GET", "/info");
-  for (const v of await ask("GET", "/here/vms")) state.vms.set(v.name, v);
-}
-
-// loadEvents asks for what happened to a VM.
-export async function loadEvents(name) {
-  state.events.set(name, await ask("GET", vmPath(name, "/events")));
-  changed("event", name);
-}
-
-// loadSamples asks for the last minutes of a VM.
-export async function loadSamples(name) {
-  state.samples.set(name, await ask("GET", vmPath(name, "/samples")));
-  changed("tick");
-}
-
-// withoutAges leaves out the times of a VM's evidence. They change every few seconds, and need no redrawing (answers.js).
-const withoutAges = (v) => JSON.stringify(v, (key, value) => (key === "checked" || key === "passed" ? "" : value));
+const taskIDs = (info) => (info.tasks || []).map((t) => t.id).join();
 
 function take(kind, v) {
   switch (kind) {
     case "info": {
-      const rest = (i) => JSON.stringify({ ...i, tasks: undefined }), onlyTasks = rest(v) === rest(state.info); // their progress redraws no page
+      const was = state.info;
       state.info = v;
-      return changed(onlyTasks ? "tasks" : "info");
+      if (taskIDs(v) !== taskIDs(was)) tell("tasks");
+      if (v.trouble && !was.trouble) state.unknown = new Set(state.vms.keys());
+      if (!v.trouble !== !was.trouble) reload(stream);
+      break;
     }
     case "node":
       state.nodes.set(v.name, v);
-      return changed("node", v.name);
-    case "vm": {
-      const was = state.vms.get(v.name);
+      break;
+    case "vm":
+      if (!state.vms.has(v.name)) tell("added", v);
       state.vms.set(v.name, v);
-      return withoutAges(was) !== withoutAges(v) && changed("vm", v.name);
-    }
+      break;
     case "gone":
       (v.kind === "vm" ? state.vms : state.nodes).delete(v.name);
-      return changed(v.kind, v.name);
-    case "event": {
-      const list = (v.vm ? state.events.get(v.vm) : state.outages) || []; // without a VM it is the cluster's
-      if (list.some((e) => e.time === v.time && e.kind === v.kind && e.node === v.node && e.subject === v.subject)) return;
-      list.push(v);
-      list.sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
-      if (v.vm) state.events.set(v.vm, list.slice(-200));
-      else state.outages = list.slice(-200);
-      return changed("event", v.vm);
-    }
+      if (v.kind === "vm") state.samples.delete(v.name);
+      break;
     case "tick":
-      for (const x of v.samples) {
-        const list = state.samples.get(x.vm) || [];
-        if (list.length && list[list.length - 1].time >= x.time) continue;
-        list.push(x);
-        state.samples.set(x.vm, list.slice(-keptSamples));
-      }
-      return changed("tick");
+      for (const x of v.samples) addSamples(x.vm, [x]);
   }
+  tell(kind, v);
+  redraw();
 }
+
+function addSamples(name, list) {
+  const all = new Map([...(state.samples.get(name) || []), ...list].map((x) => [Date.parse(x.time), x]));
+  state.samples.set(name, [...all].sort(([a], [b]) => a - b).slice(-keptSamples).map(([, x]) => x));
+}
+
+// loadSamples asks for the last minutes of a VM. The stream adds to them.
+export const loadSamples = (name) => ask("GET", vmPath(name, "/samples")).then((list) => (addSamples(name, list), redraw()), () => {});
 
 // newest is the newest sample of a VM, if it is one of the last seconds.
 export function newest(name) {
-  const list = state.samples.get(name) || [];
-  const x = list[list.length - 1];
+  const x = state.samples.get(name)?.at(-1);
   return x && Date.now() - Date.parse(x.time) < 5000 ? x : null;
 }

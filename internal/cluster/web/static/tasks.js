@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Tasks: those that run, above every page, and those of the last days.
 
-import { h, put, when, toast } from "./dom.js";
-import { state, ask } from "./store.js";
+import { h, put, when, toast, shown } from "./dom.js";
+import { ask } from "./api.js";
+import { state, watch } from "./store.js";
 import { confirm, button } from "./actions.js";
 import { statePill } from "./health.js";
 
-const running = () => (state.me && state.info.tasks) || [];
+// running leaves out a task that does no work, and only keeps the files of a moment open.
+const running = () => (state.info.tasks || []).filter((t) => t.phase !== "open");
 const path = (t) => "/tasks/" + encodeURIComponent(t.id);
 const left = (s) => (s < 90 ? s + " s" : s < 5400 ? Math.round(s / 60) + " min" : (s / 3600).toFixed(1) + " h");
 const origin = (t) => `by ${t.by || "the cluster"}, on ${t.host}`;
@@ -14,19 +16,12 @@ const origin = (t) => `by ${t.by || "the cluster"}, on ${t.host}`;
 const cancel = (t) => confirm({ title: "Cancel this task?", bad: true, yes: "Cancel the task", no: "Let it continue",
   text: [`The task is to ${t.text}.`, "What it has done so far is undone."], act: () => ask("POST", path(t) + "/cancel") });
 
-// runningRow changes in place, so that its button can be pressed while the progress moves.
-function runningRow(task) {
-  const doing = h("span", { class: "muted small" }), bar = h("progress", { max: 1, "aria-label": "progress" });
-  const stop = button("cancel-" + task.id, "Cancel …", task.role, () => cancel(task));
-  const element = h("li", { title: origin(task) }, task.vm ? h("a", { href: "#/vm/" + encodeURIComponent(task.vm) }, task.text) : h("span", {}, task.text), doing, bar, stop);
-  function update(t) {
-    const part = Math.min(1, (t.done_bytes || 0) / t.total_bytes);
-    doing.textContent = (t.doing || "") + (t.total_bytes ? `: ${Math.floor(part * 100)} %` : "") + (t.seconds_left ? `, about ${left(t.seconds_left)} left` : "");
-    if (t.total_bytes) bar.value = part;
-    else bar.removeAttribute("value");
-    stop.hidden = !!(t.committed || t.cancelled_by || t.state !== "running");
-  }
-  return { task, element, update };
+function runningRow(t) {
+  const part = Math.min(1, (t.done_bytes || 0) / t.total_bytes);
+  return h("li", { title: origin(t), "data-key": t.id }, t.vm ? h("a", { href: "#/vm/" + encodeURIComponent(t.vm) }, t.text) : h("span", {}, t.text),
+    h("span", { class: "muted small" }, t.doing, t.total_bytes > 0 && `: ${Math.floor(part * 100)} %`, t.seconds_left > 0 && `, about ${left(t.seconds_left)} left`),
+    h("progress", { max: 1, value: t.total_bytes > 0 && part, "aria-label": "progress" }),
+    button("cancel-" + t.id, "Cancel …", t.role, () => cancel(t), { hidden: !!(t.committed || t.cancelled_by || t.state !== "running") }));
 }
 
 // tellFailure keeps a task that somebody has asked for from vanishing without a word.
@@ -35,37 +30,23 @@ async function tellFailure(task) {
   if (t?.state === "failed") toast(`Could not ${t.text}: ${t.error}`, true);
 }
 
-const rows = new Map();
+let before = [];
 
 export function drawRunning(list) {
-  for (const [id, row] of rows) {
-    if (running().some((t) => t.id === id)) continue;
-    rows.delete(id);
-    row.element.remove();
-    tellFailure(row.task);
-  }
-  for (const t of running()) {
-    if (!rows.has(t.id)) list.append(rows.set(t.id, runningRow(t)).get(t.id).element);
-    rows.get(t.id).update(t);
-  }
-  list.hidden = !rows.size;
+  const now = running();
+  before.filter((old) => !now.some((t) => t.id === old.id)).forEach(tellFailure);
+  before = now;
+  put(list, now.map(runningRow));
+  list.hidden = !now.length;
 }
 
-const pastRow = (t) => h("li", {}, h("span", {}, t.text), statePill(t.state),
+const pastRow = (t) => h("li", { "data-key": t.id }, h("span", {}, t.text), statePill(t.state),
   h("span", { class: "muted small" }, [`${when(new Date(t.began))}, ${origin(t)}`, t.error, ...(t.warnings || [])].filter(Boolean).join("; ")));
 
 // tasksCard lists the newest tasks of a VM, or of all. It asks again when a task has begun or ended.
 export function tasksCard(vm, most) {
   const list = h("ol", { class: "health" }), element = h("section", { class: "card", id: "past-tasks" }, h("h2", {}, "Recent tasks"), list);
-  const say = (text) => h("li", { class: "muted" }, text);
-  let seen;
-  function draw() {
-    const ids = running().map((t) => t.id).join();
-    if (seen === ids) return;
-    seen = ids;
-    ask("GET", "/tasks?" + new URLSearchParams({ vm })).then((all) => (all.length ? all.slice(-most).reverse().map(pastRow) : say("None in the last seven days.")), (e) => say(e.message))
-      .then((items) => seen === ids && put(list, items));
-  }
-  draw();
-  return { element, draw };
+  const tasks = watch(() => "/tasks?" + new URLSearchParams({ vm }), { stale: (kind) => kind === "tasks" });
+  const rows = (all) => (all.length ? all.slice(-most).reverse().map(pastRow) : h("li", { class: "muted" }, "None in the last seven days."));
+  return { element, draw: () => put(list, shown(tasks, rows, "li")) };
 }

@@ -2,7 +2,8 @@
 // Is a VM or the cluster all right, and if not, what is there to do? The daemon's conditions say so, as they do for tandem status.
 
 import { h, when } from "./dom.js";
-import { state, ask, vmPath } from "./store.js";
+import { ask, vmPath } from "./api.js";
+import { state } from "./store.js";
 import { confirm, run, button } from "./actions.js";
 
 const signs = { bad: "▲", wait: "◐", plain: "◌", good: "●" };
@@ -51,7 +52,7 @@ const headline = (look, text) => h("strong", {}, h("span", { "aria-hidden": "tru
 // line is a condition, with its remedy below it. open opens a tab, if the page has tabs.
 function line(c, at, open) {
   const tab = open && c.severity !== "info" && tabOf(c);
-  return h("p", { class: lookOf(c), "data-condition": c.id },
+  return h("p", { class: lookOf(c), "data-condition": c.id, "data-key": c.id },
     headline(lookOf(c), c.summary), c.evidence && ": " + c.evidence,
     c.since && h("small", { class: "muted" }, " since " + when(new Date(c.since))), h("br"),
     c.muted ? muteText(c.muted) : c.remedy, " ",
@@ -64,7 +65,6 @@ const card = (id, look, lines) => h("section", { class: "card verdict " + look, 
 
 // verdict lists a VM's conditions, the worst first.
 export function verdict(v, open) {
-  if (state.link === "lost") return card("verdict", "wait", note("wait", "Its state is unknown", "this host does not answer. Open the dashboard of another host."));
   if (v.deleted) return card("verdict", "plain", note("plain", "It is being deleted"));
   if (v.template) return card("verdict", "plain", note("plain", "It is a template, and stays off", "clone it to get a VM."));
   const ofCluster = state.info.trouble ? (state.info.conditions || []).filter((c) => c.kind === "no-quorum") : [];
@@ -73,11 +73,18 @@ export function verdict(v, open) {
   return card("verdict", level(list) || (v.protected ? "good" : "plain"), [allWell, list.map((c, at) => line(c, at, open))]);
 }
 
-// clusterVerdict lists the conditions that are about no single VM.
+// clusterVerdict has the first line of tandem status, its advice, and the conditions that are about no single VM.
 export function clusterVerdict() {
-  const list = state.info.conditions || [];
-  return list.length > 0 && card("cluster-verdict", level(list) || "plain", list.map((c, at) => line(c, at)));
+  const { summary, advice, conditions } = state.info, list = conditions || [];
+  const look = !summary ? level(list) || "plain" : summary.severity === "info" ? "good" : looks[summary.severity];
+  return (!!summary || list.length > 0) && card("cluster-verdict", look, [
+    summary && h("p", { class: look, id: "summary" }, headline(look, summary.text[0].toUpperCase() + summary.text.slice(1))),
+    advice && look !== "good" && h("p", { id: "advice" }, advice.text, advice.command && [": ", h("code", {}, advice.command)]),
+    list.map((c, at) => line(c, at))]);
 }
+
+// unknownNote stands in for the verdict on a VM of which this host knows nothing new.
+export const unknownNote = (v) => state.unknown.has(v.name) && h("p", { class: "note wait", "data-key": "unknown" }, "Its state is unknown: this host has no copy of it, and cannot reach etcd.");
 
 // brief has a line for each of a VM's conditions that its status does not say, for its card.
 export const brief = (v) => (v.conditions || []).filter((c) => c.kind !== "off" && c.kind !== "ft-off")

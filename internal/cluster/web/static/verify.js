@@ -2,7 +2,7 @@
 // The verification of a VM's replicated disks: its outcome, its progress and its schedule.
 
 import { h, bytes, when } from "./dom.js";
-import { ask, vmPath } from "./store.js";
+import { ask, vmPath } from "./api.js";
 import { confirm, run, button } from "./actions.js";
 
 const day = 86400, mib = 2 ** 20;

@@ -1,0 +1,249 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/base/tier"
+	"tandem/internal/cluster/condition"
+)
+
+// link is the way from the browser to the fake. It can hold answers back for as long as a test wants, so no verdict depends on a delay.
+type link struct {
+	mu       sync.Mutex
+	held     *regexp.Regexp // the paths whose answers wait
+	restored chan struct{}
+}
+
+func (l *link) hold(paths string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.held, l.restored = regexp.MustCompile(paths), make(chan struct{})
+}
+
+func (l *link) restore() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.held != nil {
+		l.held = nil
+		close(l.restored)
+	}
+}
+
+func (l *link) pass(r *http.Request) {
+	l.mu.Lock()
+	held, restored := l.held, l.restored
+	l.mu.Unlock()
+	if held != nil && held.MatchString(r.URL.Path) {
+		<-restored
+	}
+}
+
+func (l *link) through(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		l.pass(r)
+		if r.URL.Path == "/v1/stream" {
+			w = heldWriter{w, func() { l.pass(r) }}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// heldWriter holds back the messages of a stream that is open already.
+type heldWriter struct {
+	http.ResponseWriter
+	pass func()
+}
+
+func (w heldWriter) Write(b []byte) (int, error) {
+	w.pass()
+	return w.ResponseWriter.Write(b)
+}
+
+func (w heldWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// staysStill changes a VM while the mouse button is down. No click is lost, and a selection, the focus and a scroll position stay.
+func staysStill(t *testing.T, b *browser) {
+	f := newFake(t)
+	f.vms[0]["archive"] = client.ArchiveStatus{Name: "offsite", Saved: f.began}
+	web := f.vms[0]
+	b.logInAsAdmin(f)
+	b.click("#vm-web")
+	b.click("#tab-archive")
+	b.shows("#archive-line", "disk writes, up to")
+	change := func(epoch int) {
+		next := maps.Clone(web)
+		next["epoch"], next["conditions"] = epoch, condition.List("web", slices.Repeat([]condition.Finding{{Kind: condition.CopyStarting, Summary: "this line moves the buttons"}}, epoch%2*2))
+		f.publish("vm", next)
+		// If the page is going to draw the change now, it has done so before a timer that starts afterwards.
+		b.until(fmt.Sprintf("import('/store.js').then(({ state }) => state.vms.get('web').epoch == %d && new Promise((done) => setTimeout(done, 0, true)))", epoch))
+	}
+	for epoch := 10; epoch < 16; epoch++ {
+		target := []string{"#do-move", "#archive-choose", "#rewind-as"}[epoch%3]
+		b.hold(target)
+		if change(epoch); !b.release() {
+			t.Fatalf("the click on %s was lost", target)
+		}
+		if target != "#rewind-as" { // which lacks a moment
+			b.click("#ask-no")
+		}
+		b.shows(".head", fmt.Sprint("epoch ", epoch))
+	}
+
+	b.size(400, 860, "light")
+	b.click(".address")
+	b.eval("window.strip = document.querySelector('#archive .scroll'); strip.scrollLeft = 90")
+	change(30)
+	b.shows(".head", "epoch 30")
+	b.until("String(getSelection()) == '10.77.0.2' && strip.isConnected && strip.scrollLeft == 90")
+	b.eval("window.kept = document.querySelector('#do-reset'); kept.focus()")
+	change(31)
+	b.shows(".head", "epoch 31")
+	b.until("document.activeElement == kept")
+}
+
+// slowLink says that a page is loading until its data have come, and never that a VM may have been deleted.
+func slowLink(t *testing.T, b *browser) {
+	f := newFake(t)
+	b.logInAsAdmin(f)
+	for page, loaded := range map[string]string{"#/": "VMs protected", "#/vm/web": "All is well", "#/report": "Failures spared", "#/audit": "delete db"} {
+		f.link.hold("^/v1/(vms|report|audit)")
+		b.ask("Page.navigate", object{"url": "about:blank"}, nil)
+		b.ask("Page.navigate", object{"url": f.srv.URL + "/" + page}, nil)
+		b.until("!!document.querySelector('main h1')")
+		if text := fmt.Sprint(b.eval("document.querySelector('main').innerText")); !regexp.MustCompile("Loading").MatchString(text) || regexp.MustCompile("deleted|No VMs|0 of").MatchString(text) {
+			t.Errorf("%s shows %q", page, text)
+		}
+		f.link.restore()
+		b.shows("main", loaded)
+	}
+}
+
+// The page shows one banner and no verdict when the server falls silent, and when it closes its connections.
+// The page comes back by itself with what has happened meanwhile, or asks for a login if the token has expired.
+func TestLostServer(t *testing.T) {
+	tier.Long(t) // the page takes ten seconds to give a silent server up
+	const noVerdict = "/connection to host1 is lost/.test(document.querySelector('#banner').innerText) && " +
+		"!/hosts up|VMs protected|All is well|[●▲◐]/.test(document.querySelector('main').innerText)"
+	b, f := newBrowser(t), newFake(t)
+	b.logInAsAdmin(f)
+	f.link.hold(".")
+	b.until(noVerdict)
+	b.shot("lost-overview")
+	web := maps.Clone(f.vms[0])
+	web["epoch"] = 44
+	f.publish("vm", web)
+	f.link.restore()
+	b.until("!document.querySelector('#banner').innerText && /● protected.*epoch 44/s.test(document.querySelector('[data-vm=web]').innerText)")
+
+	b.click("#vm-web")
+	b.shows("#verdict", "All is well")
+	f.link.hold(".")
+	f.srv.CloseClientConnections()
+	b.until(noVerdict)
+	b.shot("lost-vm")
+	f.mu.Lock()
+	for id, token := range f.known {
+		token.Expires = f.began
+		f.known[id] = token
+	}
+	f.mu.Unlock()
+	f.link.restore()
+	b.until("!!document.querySelector('#token') && !document.querySelector('#banner').innerText")
+}
+
+// twoWindows deletes a snapshot and a VM in one window, and they leave the other one. A question does not outlast its page or its VM.
+func twoWindows(t *testing.T, b *browser) {
+	f := newFake(t)
+	b.logInAsAdmin(f)
+	b.click("#vm-db")
+	b.shows("h1", "db")
+	b.eval("location.hash = '#/vm/web'")
+	b.shows("h1", "web")
+	b.click("#do-delete")
+	b.shows("dialog", "Delete web")
+	b.eval("history.back()")
+	b.until("document.querySelector('h1').textContent == 'db' && !document.querySelector('dialog')")
+	b.eval("location.hash = '#/vm/web/snapshots'")
+	b.until("document.querySelectorAll('.snapshot').length == 2")
+	first := b.session
+
+	b.openWindow()
+	b.ask("Page.navigate", object{"url": f.srv.URL + "/#/vm/web/snapshots"}, nil)
+	b.click("[id=delete-1]")
+	b.submit()
+	b.shows("#toasts", "snapshot 1 was deleted")
+	f.mu.Lock()
+	f.snapshots = f.snapshots[1:]
+	f.mu.Unlock()
+	f.record("web", client.Event{Time: time.Now(), Kind: "asked", Text: "delete the snapshot 1"})
+	second := b.session
+	b.session = first
+	b.until("document.querySelectorAll('.snapshot').length == 1 && !document.querySelector('[id=delete-1]')")
+	b.click("#do-stop")
+
+	b.session = second
+	b.click("#do-delete")
+	b.submit()
+	f.remove("web")
+	b.click("#deleted-vms a")
+	b.shows(".snapshot", "the disk is full")
+	b.shot("deleted-vm")
+	b.ask("Page.navigate", object{"url": "about:blank"}, nil)
+	b.session = first
+	b.shows("main", "There is no VM with this name")
+	b.until("!document.querySelector('dialog, #do-stop, .tablist')")
+	if want := []string{"DELETE /v1/vms/web/snapshots/1?force=yes ", "DELETE /v1/vms/web "}; !slices.Equal(f.did(), want) {
+		t.Errorf("asked for %q", f.did())
+	}
+}
+
+// smallScreens keeps a dialog's button and error in sight on a laptop, and tables within the width of a phone.
+func smallScreens(t *testing.T, b *browser) {
+	const inSight = `[...document.querySelectorAll(%q)].every((e) => { const r = e.getBoundingClientRect(); return r.height > 0 && r.right <= innerWidth && %s })`
+	f := newFake(t)
+	b.logInAsAdmin(f)
+	b.size(1280, 800, "light")
+	b.click("#create")
+	b.shows("#new-images", "^debiansmall$")
+	b.click("#new-images button:last-child")
+	b.choose("#new-name", "web")
+	b.eval("document.querySelector('dialog form').requestSubmit()")
+	b.shows("dialog [role=alert]", "a VM web already")
+	b.until("document.querySelector('#new-image').value == 'small' && " + fmt.Sprintf(inSight, "#ask-yes, dialog [role=alert]", "e.contains(document.elementFromPoint(r.x + 9, r.bottom - 3))"))
+	b.shot("create-laptop")
+	b.size(360, 740, "light")
+	for page, last := range map[string]string{"audit": "delete db", "report": "lost all its copies"} {
+		b.eval("location.hash = '#/" + page + "'")
+		b.shows("main", last)
+		b.until(fmt.Sprintf(inSight, "td", "e.scrollWidth <= e.clientWidth") + " && innerWidth == 360")
+		b.shot(page + "-narrow")
+	}
+}
+
+// packets shows a firewall's rules, the dropped packets by their reason and a private card, and changes the rules.
+func packets(t *testing.T, b *browser) {
+	f := newFake(t)
+	f.vms[0]["spec"] = object{"cpus": 1, "memory": 1 << 30, "network": "route:private", "allow": []string{"tcp:443", "tcp:5432,from=shop"}}
+	f.vms[0]["firewall"] = client.Firewall{Unknown: []string{"shop"}}
+	f.vms[0]["dropped"] = []client.Dropped{{Reason: "firewall", Packets: 12, Explanation: "that no rule allows", Last: "<b>tcp</b> to port 22"}}
+	b.logInAsAdmin(f)
+	b.click("#vm-web")
+	b.click("#do-firewall")
+	b.shows(".facts", "route:private.*tcp:443.*tcp:5432,from=shop.*from=shop admits nobody.*12 that no rule allows .the last was <b>tcp</b> to port 22")
+	b.until(`document.querySelector('#ask-allow').value == 'tcp:443\ntcp:5432,from=shop'`)
+	b.fill("allow", "tcp:22")
+	b.submit()
+	if want := []string{`PATCH /v1/vms/web {"settings":{"allow":["tcp:22"]}}`}; !slices.Equal(f.did(), want) {
+		t.Errorf("asked for %q", f.did())
+	}
+}
