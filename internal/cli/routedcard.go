@@ -37,7 +37,7 @@ func printLease(w io.Writer, v client.VMInfo) {
 	if v.RoutedCard == nil {
 		return
 	}
-	fmt.Fprintln(w, "The guest learns its first addresses, its DNS servers and its MTU when its DHCP client next renews the lease.")
+	fmt.Fprintln(w, "The guest learns its first addresses, its DNS servers and its MTU when it renews its DHCP lease, within 5 minutes.")
 	if cfg.HasSeveral() {
 		fmt.Fprintln(w, "Add its other addresses in the guest's own network configuration.")
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/insomniacslk/dhcp/dhcpv4"
@@ -18,7 +19,8 @@ import (
 const (
 	leaseTime = 24 * time.Hour
 	// renewTime is how soon the guest learns of a change of its card.
-	renewTime = 5 * time.Minute
+	renewTime  = 5 * time.Minute
+	rebindTime = 8 * time.Minute
 	// routerTime is the longest that a router may advertise (RFC 4861 §6.2.1).
 	routerTime     = 9000 * time.Second
 	advertiseEvery = 10 * time.Minute
@@ -64,9 +66,9 @@ func (g *gateway) handleDHCP(d datagram) bool {
 // lease4 answers a request (RFC 2131 §4.3).
 func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
 	router, kind := gateway4(ip), dhcpv4.MessageTypeAck
-	options := []dhcpv4.Modifier{dhcpv4.WithYourIP(ip.AsSlice()), dhcpv4.WithLeaseTime(uint32(leaseTime.Seconds())), dhcpv4.WithNetmask(net.CIDRMask(31, 32)),
+	options := []dhcpv4.Modifier{dhcpv4.WithYourIP(ip.AsSlice()), dhcpv4.WithLeaseTime(uint32(leaseFor(request).Seconds())), dhcpv4.WithNetmask(net.CIDRMask(31, 32)),
 		dhcpv4.WithRouter(router.AsSlice()), dhcpv4.WithGeneric(dhcpv4.OptionInterfaceMTU, be.AppendUint16(nil, uint16(g.MTU))),
-		dhcpv4.WithOption(dhcpv4.OptRenewTimeValue(renewTime)), dhcpv4.WithOption(dhcpv4.OptRebindingTimeValue(2 * renewTime)),
+		dhcpv4.WithOption(dhcpv4.OptRenewTimeValue(renewTime)), dhcpv4.WithOption(dhcpv4.OptRebindingTimeValue(rebindTime)),
 		// A subnet of two addresses has no broadcast address of its own (RFC 3021 §2.2). Without this option, dhclient and dhcpcd take
 		// the odd address for it, and Linux refuses that as a router.
 		dhcpv4.WithOption(dhcpv4.OptBroadcastAddress(net.IPv4bcast))}
@@ -94,6 +96,14 @@ func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
 		to, reply.ClientIPAddr = ip, ip.AsSlice()
 	}
 	g.reply(datagram{netip.AddrPortFrom(router, dhcpv4.ServerPort), netip.AddrPortFrom(to, dhcpv4.ClientPort), reply.ToBytes()}.frame(g.guest, GatewayMAC))
+}
+
+// leaseFor returns how long a lease lasts. BusyBox's client ignores the time for its renewal, and renews after half of the lease.
+func leaseFor(request *dhcpv4.DHCPv4) time.Duration {
+	if strings.HasPrefix(request.ClassIdentifier(), "udhcp ") {
+		return 2 * renewTime
+	}
+	return leaseTime
 }
 
 // lease6 answers a request (RFC 8415 §18.3).
@@ -136,7 +146,7 @@ func (g *gateway) lease6(request *dhcpv6.Message, ip netip.Addr, client netip.Ad
 
 // leaseOf gives a client its address, and takes a stale one away.
 func leaseOf(id [4]byte, ip netip.Addr, stale []*dhcpv6.OptIAAddress) *dhcpv6.OptIANA {
-	lease := &dhcpv6.OptIANA{IaId: id, T1: renewTime, T2: 2 * renewTime}
+	lease := &dhcpv6.OptIANA{IaId: id, T1: renewTime, T2: rebindTime}
 	lease.Options.Add(&dhcpv6.OptIAAddress{IPv6Addr: ip.AsSlice(), PreferredLifetime: leaseTime, ValidLifetime: leaseTime})
 	if len(stale) > 0 {
 		lease.Options.Add(&dhcpv6.OptIAAddress{IPv6Addr: stale[0].IPv6Addr})

@@ -107,8 +107,8 @@ func guestRate(l *lab.Lab, guest *lab.Console, address string, clients int) floa
 		return lab.Must(strconv.Atoi(answer[1:]))
 	}
 	idle := count()
-	guest.Succeeds(fmt.Sprintf("(redis-benchmark -h db.internal -c %d -n 1000000000 EXISTS key >/dev/null &)", clients))
-	defer guest.Succeeds("kill $(pidof redis-benchmark)")
+	guest.Succeeds(fmt.Sprintf("redis-benchmark -h db.internal -c %d -n 1000000000 EXISTS key >/dev/null & true", clients))
+	defer guest.Succeeds("kill $!")
 	l.Until("the guest sends requests", time.Minute, func() bool { return count() > idle+1000 })
 	before, began := count(), time.Now()
 	time.Sleep(roundTime)

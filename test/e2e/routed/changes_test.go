@@ -25,6 +25,7 @@ func TestCardChanges(t *testing.T) {
 	for _, server := range []string{"a", "b"} {
 		l.Batch(server, "route replace default via "+lab.WorldAddress, "route replace default via "+lab.WorldAddress6)
 	}
+	l.Run("ip", "netns", "exec", l.NS(lab.World), "sh", "-c", "cd /proc/sys/net; echo 1 >ipv4/ip_forward; echo 1 >ipv6/conf/all/forwarding")
 	l.Batch(lab.World, "route add 10.98.0.8/29 via "+l.Address("b"), "route add fd98:1::/64 via fd99::12")
 	l.CreateRouted("db", first, "--host", "a")
 	c := &clients{Lab: l, writer: lab.StartCalm(l.DatabaseAt(first + ":6379"))}
@@ -47,23 +48,26 @@ func TestCardChanges(t *testing.T) {
 	answers("after the change", second, "10.98.0.14")
 	guest.Succeeds("until ping -c 1 -W 1 -I fd98:1::abcd " + lab.WorldAddress6 + "; do sleep 1; done")
 	l.Converse(guest, lab.WorldAddress).GoesOn("with a smaller MTU than the guest's")
-	guest.Succeeds("udhcpc -i eth0 -q -n; grep -q " + lab.WorldAddress + " /etc/resolv.conf")
-	l.Until("the status has seen all addresses", 2*time.Minute, func() bool {
-		v := l.VM(lab.Witness, "db")
-		return v.GuestAnswers.Verdict == client.Yes && strings.Contains(l.Ask("b", "info", "db"), "too-big") &&
-			strings.Count(l.Ask("b", "address", "list"), "at the primary's server") >= 2
-	})
+	guest.Succeeds("kill -USR1 $(cat /run/tandem/udhcpc.pid) && until grep -q " + lab.WorldAddress + " /etc/resolv.conf; do sleep 1; done")
+	l.Until("the other server tells of the large packets", time.Minute, func() bool { return strings.Contains(l.Ask("b", "info", "db"), "too-big") })
+	var list string
+	if !lab.Eventually(2*time.Minute, time.Second, func() bool {
+		list = l.Ask("b", "address", "list")
+		return l.VM(lab.Witness, "db").GuestAnswers.Verdict == client.Yes && strings.Count(list, "at the primary's server") == 2
+	}) {
+		l.Fatalf("the two addresses in the LAN should arrive at a, and the prefixes at b:\n%s%s", list, l.Ask("b", "info", "db"))
+	}
 
 	l.PowerOff("a")
 	answers("after the power cut", second, "10.98.0.14")
 	l.PowerOn("a")
 	l.Protected("db")
 
+	c.end()
 	says(l, "set db --network route:"+second+","+prefixes)
 	if _, err := l.DialFrom(lab.World, first+":6379"); err == nil {
 		t.Error("the guest still answers at an address that its card has lost")
 	}
-	_, _ = c.writer.End() // its address is gone
 	l.CreateRouted("next", first, "--host", "b")
 	c.writer = lab.StartCalm(l.DatabaseAt(second + ":6379"))
 	if got := lab.Must(l.DatabaseAt(first + ":6379").Ask("DBSIZE")); got != ":0" {

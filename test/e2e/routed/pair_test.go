@@ -25,13 +25,13 @@ import (
 const secretWord = "ledger"
 
 // webGuest has an nginx that passes each TLS connection on to the database, in plain text.
-var webGuest = stage.Recipe{Name: "nginx-stream", Packages: []string{"nginx-light", "libnginx-mod-stream", "ssl-cert", "openssl"}, Size: 1 << 30, Prepare: `
-make-ssl-cert generate-default-snakeoil --force-overwrite
+var webGuest = stage.Recipe{Name: "nginx-stream", Packages: []string{"nginx-light", "libnginx-mod-stream", "openssl"}, Size: 1 << 30, Prepare: `
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=web -keyout /root/key.pem -out /root/cert.pem
 cat >/root/pass.conf <<.
 load_module /usr/lib/nginx/modules/ngx_stream_module.so;
 pid /run/pass.pid;
 events {}
-stream { server { listen 443 ssl; ssl_certificate /etc/ssl/certs/ssl-cert-snakeoil.pem; ssl_certificate_key /etc/ssl/private/ssl-cert-snakeoil.key;
+stream { server { listen 443 ssl; ssl_certificate /root/cert.pem; ssl_certificate_key /root/key.pem;
 	proxy_pass db.internal:5432; proxy_timeout 1h; } }
 .`}
 
@@ -60,7 +60,7 @@ func survivePowerCuts(l *lab.Lab, leadNetwork func(), booted func(server string)
 	leadNetwork()
 	l.Until("PostgreSQL answers", lab.BootTime, func() bool { return l.VM(lab.Witness, "db").GuestAnswers.Verdict == client.Yes })
 	l.Protected("web")
-	l.Console("a", "web").Succeeds("until nginx -c /root/pass.conf; do sleep 1; done")
+	l.Console("a", "web").Succeeds("until getent hosts db.internal; do sleep 1; done && nginx -c /root/pass.conf")
 
 	sessions := make([]*pgx.Conn, 4)
 	for i := range sessions {
