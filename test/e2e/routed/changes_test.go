@@ -69,7 +69,9 @@ func TestCardChanges(t *testing.T) {
 		t.Error("the guest still answers at an address that its card has lost")
 	}
 	l.CreateRouted("next", first, "--host", "b")
-	c.writer = lab.StartCalm(l.DatabaseAt(second + ":6379"))
+	database := l.DatabaseAt(second + ":6379")
+	lab.Must(database.Ask("FLUSHALL")) // a writer expects none of its keys
+	c.writer = lab.StartCalm(database)
 	if got := lab.Must(l.DatabaseAt(first + ":6379").Ask("DBSIZE")); got != ":0" {
 		t.Errorf("the VM at the old address has %s keys", got)
 	}
