@@ -107,6 +107,10 @@ func listOf[T any](visible func(client.Scope, T) bool) *api.ScopeRule {
 func narrowInfo(s client.Scope, i client.Info) client.Info {
 	i.Tasks = slices.DeleteFunc(slices.Clone(i.Tasks), func(t client.Task) bool { return !t.Within(s) })
 	i.Health, i.Summary = nil, nil
+	if i.Advice != nil { // its text may name any VM, and its command is closed to such a token
+		down := slices.DeleteFunc(slices.Clone(i.Advice.Down), func(vm string) bool { return !s.HasVM(vm) })
+		i.Advice = &client.Advice{Down: down, Text: "The cluster needs its administrator, who gets advice from tandem status."}
+	}
 	i.Conditions = slices.DeleteFunc(slices.Clone(i.Conditions), func(c client.Condition) bool { return c.Severity < client.SeverityCritical })
 	return i
 }
