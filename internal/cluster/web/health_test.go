@@ -93,7 +93,7 @@ func health(t *testing.T, b *browser) {
 	b.until("/^▲ VM <b>web<.b> is down\\s+There is no answer from host2. Run: tandem cluster dead host2/.test(document.querySelector('h1 + div').innerText)")
 	b.shot("no-quorum")
 	f.publish("info", client.Info{Name: "host1", Summary: &client.Summary{Text: "nothing needs attention"}})
-	b.shows("#summary.good", "Nothing needs attention")
+	b.shows("#summary.good", "nothing needs attention")
 	b.until("/● protected/.test(document.querySelector('[data-vm=web]').innerText)")
 }
 

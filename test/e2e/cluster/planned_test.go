@@ -24,23 +24,20 @@ func TestPowerCutAfterTest(t *testing.T) {
 	survivor := lab.OtherServer(victim)
 	l.Ask(survivor, "ft", "test-failover", "db", "--yes")
 	l.Protected("db")
+	awaitFailover := func(planned bool) {
+		l.Until("the failover in the report", time.Minute, func() bool {
+			pauses := reportOf(l, survivor).VMs[0].Pauses
+			return slices.ContainsFunc(pauses, func(p client.Pause) bool { return p.Kind == client.PauseFailover && p.Planned == planned })
+		})
+	}
+	awaitFailover(true)
 	l.PowerOff(victim)
 	l.AwaitDown(victim)
 	if b := l.VM(survivor, "db").Backup; b != nil && b.State == "cloning" {
 		t.Errorf("the backup on %s is cloning", b.Node)
 	}
-	var planned []bool
-	l.Until("both failovers in the report", time.Minute, func() bool {
-		planned = nil
-		for _, p := range reportOf(l, survivor).VMs[0].Pauses {
-			if p.Kind == client.PauseFailover {
-				planned = append(planned, p.Planned)
-			}
-		}
-		return len(planned) > 0 && !planned[len(planned)-1]
-	})
-	events := l.Ask(survivor, "events", "db")
-	if slices.Contains(planned[:len(planned)-1], false) || strings.Count(events, "(a planned test)") != 1 {
-		t.Errorf("the report has the failovers %v as planned, and the events are\n%s", planned, events)
+	awaitFailover(false)
+	if events := l.Ask(survivor, "events", "db"); strings.Count(events, "(a planned test)") != 1 {
+		t.Errorf("the events are\n%s", events)
 	}
 }

@@ -78,7 +78,7 @@ export function clusterVerdict() {
   const { summary, advice, conditions } = state.info, list = conditions || [];
   const look = !summary ? level(list) || "plain" : summary.severity === "info" ? "good" : looks[summary.severity];
   return (!!summary || list.length > 0) && card("cluster-verdict", look, [
-    summary && h("p", { class: look, id: "summary" }, headline(look, summary.text[0].toUpperCase() + summary.text.slice(1))),
+    summary && h("p", { class: look, id: "summary" }, headline(look, summary.text)),
     advice && look !== "good" && h("p", { id: "advice" }, advice.text, advice.command && [": ", h("code", {}, advice.command)]),
     list.map((c, at) => line(c, at))]);
 }
