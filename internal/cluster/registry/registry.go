@@ -66,9 +66,10 @@ type Snapshot struct {
 }
 
 // Clone returns a Snapshot in which records can be replaced, added and removed. What is inside a record stays shared.
+// So does the list of VMs, which is by far the largest part: clone it before you change one of its elements.
 func (s *Snapshot) Clone() *Snapshot {
 	c := *s
-	c.Nodes, c.VMs, c.Tasks = slices.Clone(s.Nodes), slices.Clone(s.VMs), slices.Clone(s.Tasks)
+	c.Nodes, c.VMs, c.Tasks = slices.Clone(s.Nodes), slices.Clip(s.VMs), slices.Clone(s.Tasks)
 	c.Alive, c.Claims, c.States, c.Copies, c.Tokens = maps.Clone(s.Alive), maps.Clone(s.Claims), maps.Clone(s.States), maps.Clone(s.Copies), maps.Clone(s.Tokens)
 	c.Storage, c.Discards, c.Archives, c.Mods, c.Stored = maps.Clone(s.Storage), maps.Clone(s.Discards), maps.Clone(s.Archives), maps.Clone(s.Mods), maps.Clone(s.Stored)
 	c.Beside = Beside{maps.Clone(s.Fillings), maps.Clone(s.Schedules), maps.Clone(s.Templates), maps.Clone(s.Verifications),

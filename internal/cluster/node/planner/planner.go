@@ -59,6 +59,22 @@ func (pl *Planner) Plan(s *registry.Snapshot, now time.Time, inProgress map[stri
 	return d, observed, err
 }
 
+// PlanWithout is Plan without some VMs, which must be dormant. That changes nothing for the hosts and for the other VMs.
+func (pl *Planner) PlanWithout(s *registry.Snapshot, now time.Time, inProgress map[string]observe.Doing, skip func(*client.VM) bool) (cluster.Decision, cluster.Observed, error) {
+	desired, observed := pl.observeSome(s, without(s.VMs, skip), judge.SurveyOf(s, now), now, inProgress)
+	d, err := cluster.Plan(desired, observed)
+	return d, observed, err
+}
+
+func without(all []client.VM, skip func(*client.VM) bool) (rest []client.VM) {
+	for at := range all {
+		if !skip(&all[at]) {
+			rest = append(rest, all[at])
+		}
+	}
+	return rest
+}
+
 // observe converts the records to the planner's input.
 func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[string]observe.Doing) (cluster.Desired, cluster.Observed) {
 	return pl.observeSome(s, s.VMs, judge.SurveyOf(s, now), now, inProgress)

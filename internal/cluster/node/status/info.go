@@ -34,6 +34,7 @@ type Reporter struct {
 	advisor advice.Advisor
 
 	published map[string]string // the JSON that was last sent on the event stream, by kind and name
+	dormant   dormantVMs
 }
 
 // NewReporter connects a Reporter to the parts that it uses.
@@ -221,14 +222,18 @@ func (rp *Reporter) VMs(ctx context.Context) ([]client.VMInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	return rp.vmInfos(s, d, o), nil
+	return rp.vmInfos(s, d, o, nil), nil
 }
 
-// vmInfos describes the VMs in the records.
-func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.Observed) []client.VMInfo {
+// vmInfos describes the VMs in the records, except for those whose description is kept.
+func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.Observed, kept map[string]*client.VMInfo) []client.VMInfo {
 	list, survey, plans := make([]client.VMInfo, 0, len(s.VMs)), judge.SurveyOf(s, time.Now()), planner.Split(d, o)
-	for _, v := range s.VMs {
-		list = append(list, rp.info(s, survey, v, plans.Of(v.Name)))
+	for at := range s.VMs {
+		if v := &s.VMs[at]; kept[v.Name] != nil {
+			list = append(list, *kept[v.Name])
+		} else {
+			list = append(list, rp.info(s, survey, *v, plans.Of(v.Name)))
+		}
 	}
 	return list
 }

@@ -79,7 +79,7 @@ func (rp *Reporter) admit(ctx context.Context, s *registry.Snapshot, m *conditio
 	if err != nil {
 		return "", err
 	}
-	current := judge.SurveyOf(s, time.Now()).View(rp.vmInfos(s, d, o), rp.health.Voters()).All()
+	current := judge.SurveyOf(s, time.Now()).View(rp.vmInfos(s, d, o, nil), rp.health.Voters()).All()
 	vm, known := judge.MuteOwner(s, current, m.Condition)
 	m.VM = vm
 	covered := current.Where(m.Covers)

@@ -14,7 +14,8 @@ import (
 
 // Publish sends what has changed since the last call to the event stream.
 func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) error {
-	d, o, err := rp.planner.Plan(s, now, nil)
+	kept := rp.dormant.keep(s, rp.health.View.Load())
+	d, o, err := rp.planner.PlanWithout(s, now, nil, func(v *client.VM) bool { return kept[v.Name] != nil })
 	if err != nil {
 		return err
 	}
@@ -26,10 +27,14 @@ func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) error {
 	for _, i := range rp.nodeInfos(s, d) {
 		publish("node", i.Name, i)
 	}
-	vms := rp.vmInfos(s, d, o)
+	vms := rp.vmInfos(s, d, o, kept)
 	rp.health.View.Store(judge.SurveyOf(s, now).View(vms, rp.health.Voters()))
-	for _, i := range vms {
-		publish("vm", i.Name, i)
+	for at := range vms {
+		if i := &vms[at]; kept[i.Name] == nil {
+			publish("vm", i.Name, i)
+		} else {
+			exists["vm/"+i.Name] = true
+		}
 	}
 	for key := range rp.published {
 		if !exists[key] {
