@@ -121,8 +121,8 @@ func Plan(d Desired, o Observed) (Decision, error) {
 // StatusAtRest returns the status that Plan would give a VM, provided that the VM needs no action. Otherwise ok is false,
 // because the VM then competes with the others for room, and only Plan can tell the outcome.
 //
-// A VM at rest depends on the others only through the room that their copies take, and through their groups. So the
-// arguments may lack the other VMs that have no copies, and what is known about the disks and the fitness of the rest.
+// A VM at rest depends on the others only if their copies overfill a host, and through its groups. So the arguments may
+// lack the other VMs that do neither, and what is known about the disks and the fitness of the rest.
 func StatusAtRest(d Desired, o Observed, name string) (_ Status, ok bool) {
 	p, err := newPlanner(d, o)
 	if err != nil {

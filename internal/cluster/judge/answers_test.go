@@ -4,6 +4,7 @@ package judge
 
 import (
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -150,6 +151,11 @@ func TestAddressConflict(t *testing.T) {
 		p.Claims["web"], p.Copies["web"] = p.Claims["db"], p.Copies["db"]
 		if i, _ := p.judge(); strings.Contains(i.Detail, "10.0.0.50") != conflict || !i.Protected {
 			t.Errorf("%s: %s; %s", network, i.Status, i.Detail)
+		}
+		for _, v := range p.VMs {
+			if got, want := SurveyFor(p.Snapshot, noon, v).conflicts[v.Name], SurveyOf(p.Snapshot, noon).conflicts[v.Name]; !reflect.DeepEqual(got, want) {
+				t.Errorf("%s: the survey for %s alone finds %v, want %v", network, v.Name, got, want)
+			}
 		}
 	}
 }

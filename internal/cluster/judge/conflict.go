@@ -59,10 +59,33 @@ func (ev *vmEvidence) conflictRule() (list []condition.Finding) {
 	return list
 }
 
-// findConflicts returns, for each VM, the addresses that it shares with another VM.
-func (sv Survey) findConflicts() map[string][]client.Component {
+// mayUseAny is a quick test that is true of each VM whose usedAddresses have one of some IP addresses.
+func (sv Survey) mayUseAny(vm string, list []usedAddress) bool {
+	host := sv.snapshot.Claims[vm].Node
+	if sv.reports[host] == nil {
+		return false
+	}
+	var lastSeen netip.Addr
+	if guest := sv.snapshot.Copies[vm][host].Guest; guest != "" {
+		lastSeen, _ = netip.ParseAddr(guest)
+	}
+	for _, a := range list {
+		if a.ip == lastSeen {
+			return true
+		}
+		for _, known := range sv.reports[host].Evidence[vm].Addresses {
+			if a.ip == known.IP {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// findConflicts returns, for each of some VMs, the addresses that it shares with another one of them.
+func (sv Survey) findConflicts(vms []client.VM) map[string][]client.Component {
 	users, all := map[usedAddress]string{}, map[string][]client.Component{}
-	for _, v := range sv.snapshot.VMs {
+	for _, v := range vms {
 		for _, a := range sv.usedAddresses(v) {
 			first := cmp.Or(users[a], v.Name)
 			users[a] = first

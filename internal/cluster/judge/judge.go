@@ -41,6 +41,27 @@ const joinGrace = 15 * time.Second
 
 // SurveyOf combines the reports in the records.
 func SurveyOf(s *registry.Snapshot, now time.Time) Survey {
+	sv := surveyOfHosts(s, now)
+	sv.conflicts = sv.findConflicts(s.VMs)
+	return sv
+}
+
+// SurveyFor is a cheaper SurveyOf that can describe only one VM.
+func SurveyFor(s *registry.Snapshot, now time.Time, v client.VM) Survey {
+	sv := surveyOfHosts(s, now)
+	if own := sv.usedAddresses(v); len(own) > 0 {
+		var rivals []client.VM
+		for at := range s.VMs {
+			if sv.mayUseAny(s.VMs[at].Name, own) {
+				rivals = append(rivals, s.VMs[at])
+			}
+		}
+		sv.conflicts = sv.findConflicts(rivals)
+	}
+	return sv
+}
+
+func surveyOfHosts(s *registry.Snapshot, now time.Time) Survey {
 	sv := Survey{nodes: s.Nodes, alive: map[string]bool{}, checks: map[string]map[string]registry.Check{}, now: now,
 		reports: map[string]*registry.Report{}, snapshot: s}
 	for host, a := range s.Alive {
@@ -50,7 +71,6 @@ func SurveyOf(s *registry.Snapshot, now time.Time) Survey {
 			sv.add(host, a.Health.Checks)
 		}
 	}
-	sv.conflicts = sv.findConflicts()
 	return sv
 }
 

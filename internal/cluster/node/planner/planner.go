@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"tandem/client"
@@ -26,6 +27,8 @@ type Planner struct {
 	local   *local.Host
 	records *records.Records
 	health  *health.Monitor
+
+	neighbours atomic.Pointer[neighbours] // of the last request about one VM
 
 	mu   sync.Mutex
 	seen map[string]observe.HostSeen

@@ -3,13 +3,11 @@
 package planner
 
 import (
-	"slices"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/judge"
-	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 
@@ -28,26 +26,13 @@ func (pl *Planner) PlanVM(s *registry.Snapshot, survey judge.Survey, v client.VM
 	if len(observed.VMs) > 0 {
 		plan.Instance = new(observed.VMs[0])
 	}
-	addNeighbours(s, v.Name, &desired, &observed)
+	pl.neighboursIn(s).add(v, &desired, &observed)
 	if status, atRest := cluster.StatusAtRest(desired, observed, v.Name); atRest {
 		plan.Status = status
 		return plan, nil
 	}
 	d, o, err := pl.Plan(s, now, nil)
 	return Split(d, o).Of(v.Name), err
-}
-
-// addNeighbours adds the other VMs that have copies, with no more detail than cluster.StatusAtRest needs.
-func addNeighbours(s *registry.Snapshot, vm string, d *cluster.Desired, o *cluster.Observed) {
-	for at := range s.VMs {
-		other := &s.VMs[at]
-		if _, begun := s.States[other.Name]; !begun || other.Name == vm {
-			continue
-		}
-		if in := observe.InstanceOf(s, *other); slices.ContainsFunc(in.Copies(), observe.IsThere) {
-			d.VMs, o.VMs = append(d.VMs, observe.DesiredOf(*other)), append(o.VMs, in)
-		}
-	}
 }
 
 // Plans has the parts of one plan, by VM.

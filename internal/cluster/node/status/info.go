@@ -253,7 +253,7 @@ func (rp *Reporter) VM(ctx context.Context, name string) (client.VMInfo, error) 
 
 func (rp *Reporter) describe(s *registry.Snapshot, v client.VM) (client.VMInfo, error) {
 	now := time.Now()
-	survey := judge.SurveyOf(s, now)
+	survey := judge.SurveyFor(s, now, v)
 	plan, err := rp.planner.PlanVM(s, survey, v, now)
 	if err != nil {
 		return client.VMInfo{}, err
