@@ -15,7 +15,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"tandem/client"
 	"tandem/internal/cli/assemble"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 	"tandem/internal/image/compose"
 	"tandem/internal/image/container"
@@ -273,7 +275,7 @@ func imageImportCommand() *cobra.Command {
 			default:
 				return usageError{fmt.Errorf("--boot %s: choose auto, kernel, uefi or bios", o.Boot)}
 			}
-			if err := cmp.Or(checkImportFirmware(o), checkImportModels(o)); err != nil {
+			if err := cmp.Or(checkImportFirmware(o), checkImportModels(o), vmspec.CheckSize(client.Spec{Append: o.Append}, client.Spec{})); err != nil {
 				return usageError{err}
 			}
 			if o.Hardware, err = hardware.parse(c.Flags()); err != nil {

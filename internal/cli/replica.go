@@ -163,7 +163,10 @@ const maxSpecBytes = 8 << 20
 
 // readSpec takes the VM's settings from the file of --spec, if there is one.
 func (f *replicaFlags) readSpec(flags *pflag.FlagSet) error {
-	if f.specFile == "" {
+	if f.specFile == "" { // The file may describe a VM that an earlier release has stored, without any limits.
+		if err := vmspec.CheckSize(f.vm.Spec, client.Spec{}); err != nil {
+			return usageError{err}
+		}
 		return nil
 	}
 	if len(vmspec.Given(flags, &f.vm.Spec)) > 0 {

@@ -26,7 +26,6 @@ var names = []string{"host", "labels", "groups"}
 // CheckSize refuses settings that are too large. Earlier releases had no limits, so it accepts whatever the VM had before, in was.
 // It comes before the other checks, whose errors repeat the value.
 func CheckSize(now, was client.Spec) error {
-	now.Labels, was.Labels = now.OperatorLabels(), was.OperatorLabels()
 	before := reflect.ValueOf(was)
 	for field, value := range reflect.ValueOf(now).Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")

@@ -106,7 +106,7 @@ func (gt *Gate) FindToken(id string) (client.Token, bool) {
 
 // Tokens lists the API tokens, without their secrets.
 func (gt *Gate) Tokens(ctx context.Context) ([]client.Token, error) {
-	_, s, err := gt.records.Load(ctx)
+	s, err := gt.records.Current(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -112,6 +112,9 @@ func checkVersioning(ctx context.Context, r registry.Archive) (warnings []string
 // prepare returns the record that a request asks for, after checking that the archive is accessible. A request without a name is
 // for a restore, which only needs to read.
 func prepare(ctx context.Context, s *registry.Snapshot, q client.ArchiveRequest) (r registry.Archive, name string, err error) {
+	if longAddress := len(q.Address) > maxField && q.Address != s.Archives[q.Name].Address; longAddress || max(len(q.AccessKey), len(q.SecretKey)) > maxField {
+		return r, "", api.Refuse("the archive's address or one of its credentials has more than %d bytes: check what was given", maxField)
+	}
 	if r, name, err = recordFor(s, q); err != nil {
 		return r, "", err
 	}
@@ -184,6 +187,7 @@ func recordFor(s *registry.Snapshot, q client.ArchiveRequest) (r registry.Archiv
 const (
 	MaxCA     = 32 << 10
 	maxProxy  = 2 << 10
+	maxField  = 4 << 10 // bytes of the address, and of each credential
 	leastRate = 16 << 10
 )
 
@@ -245,7 +249,7 @@ func ifSet[T comparable](v T) *T {
 
 // List describes the archives, without their secrets.
 func (ct *Catalog) List(ctx context.Context) ([]client.Archive, error) {
-	_, s, err := ct.records.Load(ctx)
+	s, err := ct.records.Current(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -101,6 +101,10 @@ func TestSettings(t *testing.T) {
 		_, _, err := prepare(t.Context(), s.Snapshot, with(settings))
 		s.refused(err, remedy)
 	}
+	tooLong := with(client.ArchiveSettings{})
+	tooLong.SecretKey = string(make([]byte, maxField+1))
+	_, _, err := prepare(t.Context(), s.Snapshot, tooLong)
+	s.refused(err, "more than 4096 bytes")
 	s.Archives["far"] = registry.Archive{Proxy: "http://me:secret@proxy:3128"}
 	if shown := *describe(s.Snapshot, "far").Proxy; shown != "http://proxy:3128" {
 		t.Errorf("the listing shows %s", shown)

@@ -43,7 +43,7 @@ func (xs *indexes) of(id, vm string, afresh bool) *index {
 
 // Timeline lists what an archive has of a VM.
 func (ct *Catalog) Timeline(ctx context.Context, vm string, query url.Values) (client.Timeline, error) {
-	_, s, err := ct.records.Load(ctx)
+	s, err := ct.records.Current(ctx)
 	in, invalid := momentOf(query)
 	if err = cmp.Or(invalid, err); err != nil {
 		return client.Timeline{}, err

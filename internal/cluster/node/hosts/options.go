@@ -14,7 +14,7 @@ import (
 
 // Options returns the settings of the cluster.
 func (hs *Hosts) Options(ctx context.Context) (client.ClusterOptions, error) {
-	_, s, err := hs.records.Load(ctx)
+	s, err := hs.records.Current(ctx)
 	if err != nil {
 		return client.ClusterOptions{}, err
 	}

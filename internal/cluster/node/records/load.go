@@ -163,3 +163,16 @@ func (rc *Records) LoadVM(ctx context.Context, name string) (c *etcd.Client, s *
 	}
 	return c, s, v, err
 }
+
+// CurrentVM is LoadVM for a caller that only reads, and so can share the records.
+func (rc *Records) CurrentVM(ctx context.Context, name string) (*registry.Snapshot, client.VM, error) {
+	s, err := rc.Current(ctx)
+	if err != nil {
+		return nil, client.VM{}, err
+	}
+	v, exists := s.VM(name)
+	if !exists {
+		return nil, v, api.NotFound("VM", name)
+	}
+	return s, v, nil
+}

@@ -189,7 +189,7 @@ const (
 
 // History returns what this daemon has stored of a VM's past.
 func (sp *Sampler) History(ctx context.Context, name string, query url.Values) (client.History, error) {
-	_, s, v, err := sp.records.LoadVM(ctx, name)
+	s, v, err := sp.records.CurrentVM(ctx, name)
 	if err != nil {
 		return client.History{}, err
 	}

@@ -161,7 +161,7 @@ func (sp *Sampler) Samples(ctx context.Context, vm string, query url.Values) ([]
 	if err != nil {
 		return nil, err
 	}
-	_, s, err := sp.records.Load(ctx)
+	s, err := sp.records.Current(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -240,13 +240,9 @@ func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.
 
 // VM describes one VM.
 func (rp *Reporter) VM(ctx context.Context, name string) (client.VMInfo, error) {
-	s, err := rp.records.Current(ctx)
+	s, v, err := rp.records.CurrentVM(ctx, name)
 	if err != nil {
 		return client.VMInfo{}, err
-	}
-	v, exists := s.VM(name)
-	if !exists {
-		return client.VMInfo{}, api.NotFound("VM", name)
 	}
 	return rp.describe(s, v)
 }

@@ -26,7 +26,7 @@ const (
 
 // Mutes lists the mutes that the caller may see.
 func (rp *Reporter) Mutes(ctx context.Context) ([]client.Mute, error) {
-	_, s, err := rp.records.Load(ctx)
+	s, err := rp.records.Current(ctx)
 	if err != nil {
 		return nil, err
 	}

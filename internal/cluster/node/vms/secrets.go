@@ -26,7 +26,7 @@ const (
 
 // Secrets lists the names of a VM's secrets.
 func (ed *Editor) Secrets(ctx context.Context, vm string) ([]string, error) {
-	_, s, v, err := ed.records.LoadVM(ctx, vm)
+	s, v, err := ed.records.CurrentVM(ctx, vm)
 	if err != nil {
 		return nil, err
 	}
