@@ -4,6 +4,7 @@ package connlimit
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net"
@@ -25,13 +26,14 @@ func serve(t *testing.T, http2 bool, finish <-chan struct{}) *httptest.Server {
 			return
 		}
 		defer release()
-		if io.WriteString(w, "a"); r.URL.Path == "/stream" {
+		fmt.Fprint(w, "a")
+		if r.URL.Path == "/stream" {
 			http.NewResponseController(w).Flush()
 			select {
 			case <-finish:
 			case <-r.Context().Done():
 			}
-			io.WriteString(w, "b")
+			fmt.Fprint(w, "b")
 		}
 	}))
 	s.EnableHTTP2, s.Config.ErrorLog = http2, log.New(io.Discard, "", 0)
@@ -75,7 +77,7 @@ func TestIdleConnectionsGiveWay(t *testing.T) {
 			idle = append(idle, c)
 		}
 		for i, c := range idle[:len(idle)-(limit-1)] {
-			c.SetReadDeadline(time.Now().Add(5 * time.Minute))
+			_ = c.SetReadDeadline(time.Now().Add(5 * time.Minute))
 			if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Fatalf("connection %d is still open: %v", i, err)
 			}

@@ -90,7 +90,7 @@ func TestIdleClientsGiveWay(t *testing.T) {
 				return nil, err
 			}
 			t.Cleanup(func() { c.Close() })
-			c.SetDeadline(time.Now().Add(5 * time.Minute))
+			_ = c.SetDeadline(time.Now().Add(5 * time.Minute))
 			fmt.Fprintf(c, "%s %s HTTP/1.1\r\nHost: localhost\r\n\r\n", http.MethodGet, l.path)
 			_, err = c.Read(make([]byte, 1))
 			return c, err
