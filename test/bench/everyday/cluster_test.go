@@ -19,6 +19,16 @@ import (
 // TANDEM_OTHER may name a second program.
 func TestMeasureCluster(t *testing.T) {
 	tier.Trial(t)
+	compare(t, func(t *testing.T, c *contender, note recorder) {
+		l := lab.NewTwoServers(t, lab.LANNetwork)
+		s := site{l, l.InWorld(overSSH(lab.LANGuest, c.key())...).Args, note}
+		s.measureBoots(c.server.Dir)
+		s.measureServers()
+	})
+}
+
+// compare measures each program, and prints their table.
+func compare(t *testing.T, measure func(*testing.T, *contender, recorder)) {
 	o := options{images: filepath.Join(lab.Must(os.UserCacheDir()), imagesDir)}
 	var all table
 	for _, c := range o.contenders(lab.Binary(t), os.Getenv("TANDEM_OTHER")) {
@@ -27,10 +37,7 @@ func TestMeasureCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Setenv("TANDEM", c.program)
-			l := lab.NewTwoServers(t, lab.LANNetwork)
-			s := site{l, l.InWorld(overSSH(lab.LANGuest, c.key())...).Args, all.column(c.name)}
-			s.measureBoots(c.server.Dir)
-			s.measureServers()
+			measure(t, c, all.column(c.name))
 		})
 	}
 	if err := all.print(os.Stdout); err != nil {

@@ -146,9 +146,13 @@ func (s site) withoutDaemons(measure func()) {
 	s.Protected(vmName)
 }
 
-func (s site) request(row string, length time.Duration) (requests int) {
+func (s site) request(row string, length time.Duration) int {
+	return s.requestAt(lab.LANGuest, row, 0, length)
+}
+
+func (s site) requestAt(address, row string, connections int, length time.Duration) (requests int) {
 	s.Must(s.Inside(lab.World, func() (err error) {
-		requests, err = servers.Request(s.T.Context(), row, lab.LANGuest, length)
+		requests, err = servers.Request(s.T.Context(), row, address, connections, length)
 		return err
 	}))
 	return requests

@@ -140,13 +140,13 @@ var postgresClient = &client{"5432", func(conn net.Conn, number int) (func() err
 // plainClients are those that Request has.
 var plainClients = map[string]*client{"redis-set": redisSetClient, "nginx": nginxClient, "pg-select": postgresClient}
 
-// Request runs the built-in client of a row against any host, with as many connections as this set has by default.
+// Request runs the built-in client of a row against any host. Without a number of connections, it has this set's default.
 // It connects on the calling thread, and returns how many requests were answered.
-func Request(ctx context.Context, row, host string, length time.Duration) (int, error) {
+func Request(ctx context.Context, row, host string, connections int, length time.Duration) (int, error) {
 	c := plainClients[row]
 	if c == nil {
 		return 0, fmt.Errorf("the row %s has no built-in client", row)
 	}
-	r, err := c.run(ctx, target{host: host, connections: defaultConnections}, length)
+	r, err := c.run(ctx, target{host: host, connections: cmp.Or(connections, defaultConnections)}, length)
 	return r.requests, err
 }
