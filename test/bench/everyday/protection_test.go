@@ -60,7 +60,7 @@ func newTwins(l *lab.Lab, c *contender, note recorder) twins {
 	w := twins{Lab: l, note: note}
 	for i, name := range twinNames {
 		l.Network = "route:" + twinAddresses[i]
-		l.Create(name, c.server.Dir, "--memory", memory, "--disk", "replicated", "--host", "a", "--max-lag", "5s", "--timeout", "2s", "--ft="+strconv.FormatBool(name == protected))
+		l.Create(name, c.server.Dir, "--memory", "640M", "--disk", "replicated", "--host", "a", "--max-lag", "5s", "--timeout", "2s", "--ft="+strconv.FormatBool(name == protected))
 		w.sites[i] = site{l, l.InWorld(overSSH(twinAddresses[i], c.key())...).Args, note}
 	}
 	for _, s := range w.sites {

@@ -32,7 +32,8 @@ const boot = (v) => confirm({ title: `Boot order of ${v.name}`, yes: "Save", tex
   act: (q) => set(v, q) });
 
 const cards = (v) => confirm({ title: `Network cards of ${v.name}`, yes: "Save",
-  text: ["Write one card on each line, as for --network. For example: route:10.0.0.50, tap:fw1,bridge=br0,vlan=20 or switch:10.0.0.9:7077"],
+  text: ["Write one card on each line, as for --network. For example: route:10.0.0.50, tap:fw1,bridge=br0,vlan=20 or switch:10.0.0.9:7077",
+    ...(v.power ? ["While the VM runs, only the addresses, mtu= and dns= of its routed card can change."] : [])],
   fields: [h("label", { class: "wide" }, "Cards", h("textarea", { name: "cards", id: "ask-cards", rows: 4, spellcheck: "false" }, networksOf(v.spec).join("\n")))],
   act(q) {
     const [network = "none", ...more] = q.cards.split(/\s+/).filter(Boolean);
@@ -45,7 +46,7 @@ const deletion = (v) => confirm({ title: `Deletion protection of ${v.name}`, yes
 export const hardwareButtons = (v) => [
   v.ft && button("do-backups", "Backups …", "operate", () => backups(v)),
   hasPCFirmware(v) && button("do-boot", "Boot order …", "operate", () => boot(v), whileOff(v)),
-  button("do-cards", "Network cards …", "operate", () => cards(v), whileOff(v)),
+  button("do-cards", "Network cards …", "operate", () => cards(v), v.routed_card ? {} : whileOff(v)),
   button("do-crash", "Crash policy …", "operate", () => crash(v)),
   button("do-deletion", "Deletion protection …", "admin", () => deletion(v)),
 ];
