@@ -379,6 +379,9 @@ web-and-database: TOOLS = iproute2 nftables tcpdump
 web-and-database: tools build ## nginx and PostgreSQL in two guests keep their connections through power cuts, and the router sees no SQL; as root
 	$(E2E)/routed -run TestWebAndDatabase
 
+bench-growth: build ## the CPU time of the commands and routes at the usual size and at ten times that
+	TANDEM=$(CURDIR)/$(BIN) $(GO) test -tags e2e -timeout 0 -bench . -benchtime 10x ./test/bench/growth
+
 bench-routed: build ## the request rates and the pause of a routed card beside those of a bridge, with a firewall, and between guests; as root
 	$(E2E)/routed -run TestMeasure
 

@@ -31,7 +31,7 @@ var ofAddresses = []mutant{
 	{"addresses: a server is safe to switch off while its call may still land", "internal/cluster/arrival/arrival.go",
 		" || now-st.Away >= providerTime)", " || true)", "./internal/cluster/arrival", "TestStays", ""},
 	{"addresses: packets between guests leave by the uplink while the daemon is away", "internal/cluster/wiring/programs.go",
-		"if !from.sharesLAN(g) {\n\t\t\tb.ifIn(destination, only(g.ip), func() { b.redirect(", "if !from.sharesLAN(g) {\n\t\t\tb.ifIn(destination, only(g.ip), func() { b.tryDevice(", "./internal/cluster/wiring", "TestGuestToGuest", ""},
+		"if !from.sharesLAN(g) {\n\t\t\tb.ifIn(destination, g.net, func() { b.redirect(", "if !from.sharesLAN(g) {\n\t\t\tb.ifIn(destination, g.net, func() { b.tryDevice(", "./internal/cluster/wiring", "TestGuestToGuest", ""},
 	{"addresses: the network reaches a private guest", "internal/cluster/wiring/private.go",
 		"b.ifAmong(destination, private, drop)", "", "./internal/cluster/wiring", "TestPrivateCard", ""},
 	{"addresses: an answer ignores the server that the request has entered at", "internal/host/route/gateway.go",
@@ -41,7 +41,7 @@ var ofAddresses = []mutant{
 	{"addresses: a guest reaches its server's private addresses", "internal/cluster/wiring/programs.go",
 		"p.own(p.public(f.is4), f.is4)", "p.own(p.network.Devices, f.is4)", "./internal/cluster/wiring", "TestPrivateAddresses", ""},
 	{"addresses: a replica can send from any address", "internal/cluster/wiring/programs.go",
-		"b.ifIn(source, only(g.ip), ", "b.ifIn(source, netip.PrefixFrom(g.ip, 0), ", "./internal/cluster/wiring", "TestTapIsConfined", ""},
+		"b.ifAmong(source, rangesOf(alike), func() { p.send(", "b.ifIn(source, netip.PrefixFrom(alike[0].ip, 0), func() { p.send(", "./internal/cluster/wiring", "TestTapIsConfined", ""},
 	{"addresses: a routed guest stays on a server that cuts it off", "internal/cluster/judge/routed.go",
 		"seen || !p.find(client.TestAddress, in).Proven() ||", "seen || true ||", "./test/truth", "TestRoutedFaults", ""},
 }

@@ -27,7 +27,7 @@ func TestAddImageDisks(t *testing.T) {
 // Only an administrator may connect a VM to another network.
 func TestChangingCardsNeedsAdmin(t *testing.T) {
 	v := client.VM{Name: "web", Spec: client.Spec{Network: "tap:web,bridge=management"}}
-	err := new(Editor).checkChangedCards(t.Context(), nil, v, client.Spec{Network: "none"})
+	err := new(Editor).changeCards(t.Context(), nil, &v, client.Spec{Network: "none"}, true)
 	if err == nil || !strings.Contains(err.Error(), "role admin") {
 		t.Errorf("got %v", err)
 	}
