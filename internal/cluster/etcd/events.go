@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,20 +47,33 @@ func (c *Client) AddEvent(ctx context.Context, vm string, e client.Event) error 
 }
 
 // Events returns a VM's events, the oldest first.
-func (c *Client) Events(ctx context.Context, vm string) (list []client.Event, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(eventsKey(vm), clientv3.WithPrefix())}, nil)
-	if err != nil {
-		return nil, err
-	}
-	for _, kv := range ranged(resp, 0).Kvs {
-		var e client.Event
-		if json.Unmarshal(kv.Value, &e) == nil {
-			list = append(list, e)
+func (c *Client) Events(ctx context.Context, vm string) ([]client.Event, error) {
+	all, err := c.EventsOf(ctx, vm)
+	return all[vm], err
+}
+
+// EventsOf is Events for several VMs. One request serves many of them.
+func (c *Client) EventsOf(ctx context.Context, vms ...string) (map[string][]client.Event, error) {
+	all := map[string][]client.Event{}
+	for some := range slices.Chunk(vms, vmsPerRead) {
+		var gets []clientv3.Op
+		for _, vm := range some {
+			gets = append(gets, clientv3.OpGet(eventsKey(vm), clientv3.WithPrefix()))
+		}
+		ranges, err := c.get(ctx, gets...)
+		if err != nil {
+			return nil, err
+		}
+		for i, vm := range some {
+			for _, kv := range ranges[i] {
+				var e client.Event
+				if json.Unmarshal(kv.Value, &e) == nil {
+					all[vm] = append(all[vm], e)
+				}
+			}
 		}
 	}
-	return list, nil
+	return all, nil
 }
 
 // WatchEvents calls f with each event that is added from now on, until ctx ends. After

@@ -31,14 +31,16 @@ func (rp *Reporter) Incidents(ctx context.Context) (client.Incidents, error) {
 	if err != nil {
 		return client.Incidents{}, err
 	}
-	scope, vms := api.Who(ctx).Scope, map[string][]client.Event{}
+	scope := api.Who(ctx).Scope
+	var names []string
 	for _, v := range s.VMs {
-		if !scope.HasVM(v.Name) {
-			continue
+		if scope.HasVM(v.Name) {
+			names = append(names, v.Name)
 		}
-		if vms[v.Name], err = c.Events(ctx, v.Name); err != nil {
-			return client.Incidents{}, err
-		}
+	}
+	vms, err := c.EventsOf(ctx, names...)
+	if err != nil {
+		return client.Incidents{}, err
 	}
 	var own []client.Event
 	if !scope.Limited() {
