@@ -65,7 +65,7 @@ func (g *gateway) handleDHCP(d datagram) bool {
 
 // lease4 answers a request (RFC 2131 §4.3).
 func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
-	router, kind := gateway4(ip), dhcpv4.MessageTypeAck
+	router, server, kind := gateway4(ip), g.sender4(ip), dhcpv4.MessageTypeAck
 	options := []dhcpv4.Modifier{dhcpv4.WithYourIP(ip.AsSlice()), dhcpv4.WithLeaseTime(uint32(leaseFor(request).Seconds())), dhcpv4.WithNetmask(net.CIDRMask(31, 32)),
 		dhcpv4.WithRouter(router.AsSlice()), dhcpv4.WithGeneric(dhcpv4.OptionInterfaceMTU, be.AppendUint16(nil, uint16(g.MTU))),
 		dhcpv4.WithOption(dhcpv4.OptRenewTimeValue(renewTime)), dhcpv4.WithOption(dhcpv4.OptRebindingTimeValue(rebindTime)),
@@ -84,10 +84,10 @@ func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
 	case !holds && !request.RequestedIPAddress().Equal(ip.AsSlice()): // a lease from another network, or from before a change
 		kind, options = dhcpv4.MessageTypeNak, nil
 		if old, _ := netip.AddrFromSlice(request.ClientIPAddr.To4()); isRoutable(old) { // a client that renews listens only to the server of its lease
-			router = gateway4(old)
+			server = g.sender4(old)
 		}
 	}
-	reply, err := dhcpv4.NewReplyFromRequest(request, append(options, dhcpv4.WithMessageType(kind), dhcpv4.WithOption(dhcpv4.OptServerIdentifier(router.AsSlice())))...)
+	reply, err := dhcpv4.NewReplyFromRequest(request, append(options, dhcpv4.WithMessageType(kind), dhcpv4.WithOption(dhcpv4.OptServerIdentifier(server.AsSlice())))...)
 	if err != nil {
 		return
 	}
@@ -95,7 +95,7 @@ func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
 	if holds {
 		to, reply.ClientIPAddr = ip, ip.AsSlice()
 	}
-	g.reply(datagram{netip.AddrPortFrom(router, dhcpv4.ServerPort), netip.AddrPortFrom(to, dhcpv4.ClientPort), reply.ToBytes()}.frame(g.guest, GatewayMAC))
+	g.reply(datagram{netip.AddrPortFrom(server, dhcpv4.ServerPort), netip.AddrPortFrom(to, dhcpv4.ClientPort), reply.ToBytes()}.frame(g.guest, GatewayMAC))
 }
 
 // leaseFor returns how long a lease lasts. BusyBox's client ignores the time for its renewal, and renews after half of the lease.

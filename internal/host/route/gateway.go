@@ -216,9 +216,16 @@ func (g *gateway) handleARP(frame []byte) {
 		}
 	case a.Op == vswitch.ARPReply:
 		g.answered(a.Sender.IP, station{vswitch.MAC(frame), a.Target.IP})
-	case a.SeeksNeighbour() && !g.Has(a.Target.IP):
+	case a.SeeksNeighbour() && !g.Has(a.Target.IP), g.seeksOwnedGateway(a):
 		g.reply(a.Reply(GatewayMAC)) // proxy ARP for any address, so a guest may believe that it is on a LAN
 	}
+}
+
+// seeksOwnedGateway reports whether the guest asks for a gateway whose address the card has too. Linux asks from the source address of
+// the packet that waits, so its request may look like an announcement.
+func (g *gateway) seeksOwnedGateway(a vswitch.ARP) bool {
+	first, has := g.own(true)
+	return has && a.Op == vswitch.ARPRequest && a.Target.IP == gateway4(first) && g.Owns(a.Target.IP) && !a.Sender.IP.IsUnspecified()
 }
 
 func (g *gateway) handleDiscovery(kind byte, target netip.Addr, to station, from netip.Addr) {

@@ -152,3 +152,32 @@ func TestTooBig(t *testing.T) {
 		}
 	}
 }
+
+// A card may have both addresses of a subnet of two, so its guest has the address of its own gateway. The guest still finds the gateway, and
+// gets DHCP and ICMP from an address that it does not have. Linux would drop a packet from one of its own.
+func TestGuestHasAddressOfGateway(t *testing.T) {
+	router := gateway4(guest4)
+	for _, card := range []string{"192.0.2.50,192.0.2.51", "192.0.2.50,192.0.2.48/29"} {
+		b := newBench()
+		change(t, changeable(b), card)
+		for _, c := range []struct {
+			from, target netip.Addr
+			answered     bool
+		}{{guest4, router, true}, {router, router, true}, {netip.IPv4Unspecified(), router, false}, {guest4, guest4, false}} {
+			if _, replies := b.says(station{guestMAC, c.from}.askAll(c.target)); len(replies) > 0 != c.answered {
+				t.Errorf("%s: %v asks for %v, and gets %x", card, c.from, c.target, replies)
+			}
+		}
+		request, err := dhcpv4.New(dhcpv4.WithMessageType(dhcpv4.MessageTypeRequest), dhcpv4.WithClientIP(guest4.AsSlice()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		renewal := datagram{netip.AddrPortFrom(guest4, dhcpv4.ClientPort), netip.MustParseAddrPort("255.255.255.255:67"), request.ToBytes()}
+		for _, d := range []datagram{renewal, udp(guest4, client4, 80, make([]byte, b.MTU))} {
+			_, replies := b.says(d.frame(GatewayMAC, guestMAC))
+			if p, _ := ParsePacket(replies[0]); b.Owns(p.From) {
+				t.Errorf("%s: the answer to a packet for %v comes from %v", card, d.to, p.From)
+			}
+		}
+	}
+}

@@ -83,6 +83,15 @@ func gateway4(guest netip.Addr) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
+// sender4 is the source of the gateway's DHCP and ICMP messages. The card may have the gateway's address too, and a guest drops
+// packets that come from its own addresses.
+func (c Config) sender4(guest netip.Addr) netip.Addr {
+	if router := gateway4(guest); !c.Owns(router) {
+		return router
+	}
+	return netip.AddrFrom4([4]byte{169, 254, 0, 1})
+}
+
 // SolicitedNode returns the multicast group in which an IPv6 address is asked for (RFC 4291 §2.7.1).
 func SolicitedNode(ip netip.Addr) netip.Addr {
 	b := ip.As16()

@@ -33,5 +33,5 @@ func (g *gateway) tooBig(p Packet, frame []byte) []byte {
 	if p.From.Is6() {
 		return Packet{gateway6, p.From, unix.IPPROTO_ICMPV6, append([]byte{packetTooBig, 3: 0}, rest...)}.frame(g.guest, GatewayMAC)
 	}
-	return Packet{gateway4(g.Addresses[0]), p.From, unix.IPPROTO_ICMP, append([]byte{unreachable, fragmentationNeeded, 3: 0}, rest...)}.frame(g.guest, GatewayMAC)
+	return Packet{g.sender4(g.Addresses[0]), p.From, unix.IPPROTO_ICMP, append([]byte{unreachable, fragmentationNeeded, 3: 0}, rest...)}.frame(g.guest, GatewayMAC)
 }
