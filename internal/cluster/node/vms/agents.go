@@ -20,10 +20,11 @@ import (
 func (ed *Editor) saveWithAgents(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
 	stored, _ := s.VM(v.Name)
 	now, _ := vmspec.Route(v.Spec)
-	if was, _ := vmspec.Route(stored.Spec); slices.Equal(was.Public(), now.Public()) {
+	was, _ := vmspec.Route(stored.Spec)
+	if slices.Equal(was.Public(), now.Public()) {
 		return c.SaveVM(ctx, s, v)
 	}
-	agents, events := followAddresses(s.AgentsOf(v), now.Public())
+	agents, events := followAddresses(s.AgentsOf(v), was.Public(), now.Public())
 	if err := c.SaveVMAndAgents(ctx, s, v, agents); err != nil {
 		return err
 	}
@@ -33,11 +34,11 @@ func (ed *Editor) saveWithAgents(ctx context.Context, c *etcd.Client, s *registr
 	return nil
 }
 
-// followAddresses returns the agents for a VM's new addresses. The agent of an address that is gone takes over a new address of
-// the same family. Without one it is deleted.
-func followAddresses(old []registry.AddressAgent, addresses []netip.Addr) (agents []registry.AddressAgent, events []string) {
+// followAddresses returns the agents for a VM's new addresses. The agent of an address that is gone takes over an address of
+// the same family that the VM did not have before. Without one it is deleted.
+func followAddresses(old []registry.AddressAgent, before, addresses []netip.Addr) (agents []registry.AddressAgent, events []string) {
 	free := slices.DeleteFunc(slices.Clone(addresses), func(ip netip.Addr) bool {
-		return slices.ContainsFunc(old, func(a registry.AddressAgent) bool { return a.Public.Address == ip })
+		return slices.Contains(before, ip) || slices.ContainsFunc(old, func(a registry.AddressAgent) bool { return a.Public.Address == ip })
 	})
 	for _, a := range slices.Backward(old) { // The newest wins over one that release 0.10 has left behind.
 		was := a.Public.Address
