@@ -5,6 +5,7 @@ package observe
 import (
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 )
 
@@ -17,6 +18,9 @@ func RoutedCardOf(s *registry.Snapshot, v client.VM) *client.RoutedCard {
 		return nil
 	}
 	card, wanted := &client.RoutedCard{MTU: mtu}, registry.DigestRoute(cfg.String())
+	if s.CopyBefore(v.Name, specs.SeveralRelease) != "" { // such a copy reports no settings, and they can't change while it runs
+		return card
+	}
 	for _, h := range s.Nodes {
 		if s.Copies[v.Name][h.Name].Alive && s.Alive[h.Name].Packets[v.Name].Route != wanted {
 			card.Pending = append(card.Pending, h.Name)

@@ -77,8 +77,8 @@ func CheckJoiningRelease(s *registry.Snapshot, machine string, n release.Number)
 		if n < privateRelease && HasCard(v.Spec, nic.KindPrivate) {
 			return api.Failf(http.StatusConflict, "the VM %s has a private card, which release %v does not know: install release %v on %s first", v.Name, n, privateRelease, machine)
 		}
-		if card, _ := vmspec.Route(v.Spec); n < severalRelease && needsSeveralRelease(card) {
-			return api.Failf(http.StatusConflict, "the VM %s has a routed card that release %v can't read: install release %v on %s first", v.Name, n, severalRelease, machine)
+		if card, _ := vmspec.Route(v.Spec); n < SeveralRelease && needsSeveralRelease(card) {
+			return api.Failf(http.StatusConflict, "the VM %s has a routed card that release %v can't read: install release %v on %s first", v.Name, n, SeveralRelease, machine)
 		}
 		if n < firewallRelease && len(v.Spec.Allow) > 0 {
 			return api.Failf(http.StatusConflict, "the VM %s has --allow, which release %v would ignore: install release %v on %s first", v.Name, n, firewallRelease, machine)

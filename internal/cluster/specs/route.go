@@ -18,8 +18,8 @@ import (
 	"tandem/internal/host/route"
 )
 
-// severalRelease is the first whose routed cards have several addresses, and change while the VM runs.
-const severalRelease release.Number = 11
+// SeveralRelease is the first whose routed cards have several addresses, and change while the VM runs.
+const SeveralRelease release.Number = 11
 
 // CheckRoute refuses a routed card whose addresses or tap are taken.
 func CheckRoute(s *registry.Snapshot, v client.VM) error {
@@ -30,8 +30,8 @@ func CheckRoute(s *registry.Snapshot, v client.VM) error {
 	if err := checkPrivate(s, card); err != nil {
 		return err
 	}
-	if old := s.Before(severalRelease); len(old) > 0 && needsSeveralRelease(card) {
-		return api.Failf(http.StatusConflict, "a routed card with several addresses, a prefix or tap= needs release %v on every machine: upgrade %s first", severalRelease, strings.Join(old, " and "))
+	if old := s.Before(SeveralRelease); len(old) > 0 && needsSeveralRelease(card) {
+		return api.Failf(http.StatusConflict, "a routed card with several addresses, a prefix or tap= needs release %v on every machine: upgrade %s first", SeveralRelease, strings.Join(old, " and "))
 	}
 	ranges := card.Ranges()
 	for _, r := range ranges {
@@ -85,10 +85,10 @@ func KeepTap(s *registry.Snapshot, v *client.VM, was client.Spec) error {
 	if now, _ := vmspec.Route(v.Spec); now.String() == before.String() {
 		return nil
 	}
-	if old := s.Before(severalRelease); len(old) > 0 {
-		return api.Failf(http.StatusConflict, "a routed card changes while its VM runs only with release %v on every machine: upgrade %s first, or run tandem shutdown", severalRelease, strings.Join(old, " and "))
+	if old := s.Before(SeveralRelease); len(old) > 0 {
+		return api.Failf(http.StatusConflict, "a routed card changes while its VM runs only with release %v on every machine: upgrade %s first, or run tandem shutdown", SeveralRelease, strings.Join(old, " and "))
 	}
-	if host := s.CopyBefore(v.Name, severalRelease); host != "" {
+	if host := s.CopyBefore(v.Name, SeveralRelease); host != "" {
 		return api.Failf(http.StatusConflict, "the copy of %s on %s still runs a program that can't change its card: replace it with tandem migrate, or run tandem shutdown", v.Name, host)
 	}
 	setTap(v, before.Device())

@@ -23,12 +23,12 @@ func TestOverlappingCards(t *testing.T) {
 			t.Errorf("%s: got %s, want %q", card, got, says)
 		}
 	}
-	s.Nodes = []client.Node{{Name: "a", Address: "198.51.100.9", Release: client.Release(severalRelease)}}
+	s.Nodes = []client.Node{{Name: "a", Address: "198.51.100.9", Release: client.Release(SeveralRelease)}}
 	if got := fmt.Sprint(CheckRoute(s, withCards("other", "route:198.51.100.8/29"))); !strings.Contains(got, "contains the address of the machine a") {
 		t.Errorf("got %s", got)
 	}
 	s.Nodes[0].Release--
-	if got := fmt.Sprint(CheckRoute(s, s.VMs[0]), CheckJoiningRelease(s, "b", severalRelease-1)); !strings.Contains(got, "upgrade a first") || !strings.Contains(got, "on b first") {
+	if got := fmt.Sprint(CheckRoute(s, s.VMs[0]), CheckJoiningRelease(s, "b", SeveralRelease-1)); !strings.Contains(got, "upgrade a first") || !strings.Contains(got, "on b first") {
 		t.Errorf("beside release 0.10: %s", got)
 	}
 }
