@@ -26,7 +26,7 @@ func printRoutedCard(w io.Writer, v client.VMInfo) {
 	case v.RoutedCard == nil:
 	case len(v.RoutedCard.Pending) > 0:
 		fmt.Fprintf(w, "routed card\tthe copy on %s does not have the newest settings yet\n", strings.Join(v.RoutedCard.Pending, " and "))
-	case v.RoutedCard.MTU < cfg.MTUOrUsual():
+	case v.RoutedCard.MTU < cfg.MTU: // without mtu=, the card may have a small uplink's MTU
 		fmt.Fprintf(w, "routed card\tits MTU is %d until the VM is shut down and started, because the guest's driver accepts no more\n", v.RoutedCard.MTU)
 	}
 }
