@@ -58,7 +58,7 @@ bench-ft netbench:
 	@$(MAKE) --no-print-directory bench BENCH='--set $(if $(filter netbench,$@),network $(NETBENCH),paper $(FT))'
 endif
 
-evidence: tools hooked ## all long trials, for several hours, and their table in trials.md; it resumes, and ONLY=regexp picks some
+evidence: tools hooked ## all long trials, for several hours, and their table in bin/evidence; it resumes, and ONLY=regexp picks some
 	$(GO) run ./test/evidence -only '$(value ONLY)'
 
 # gotestsum prints a line for each package, and keeps the results for the list of skipped tests.

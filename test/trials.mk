@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The long trials and measurements. "make trial" lists them, and "make trial T=name" runs one.
 #
-# "make evidence" runs a trial once for each line above its target that has this form, and makes a row in docs/internals/trials.md of it:
+# "make evidence" runs a trial once for each line above its target that has this form, and makes a row of it in its table:
 #
 #	#> LANE [root] [memory=GIB] [disk=GIB] [program=EITHER,OR] [VARIABLE=VALUE ...]: what it breaks
 #

@@ -15,9 +15,7 @@ jobs:
     with:
       command: make evidence
       artifact: evidence
-      files: |
-        bin/evidence
-        docs/internals/trials.md
+      files: bin/evidence
   installation:
     strategy:
       fail-fast: false

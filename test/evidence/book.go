@@ -30,18 +30,14 @@ type outcome struct {
 	Minutes  float64 `json:"minutes"`
 }
 
-// book keeps the outcomes in a directory, and shows them in a table on a page.
+// book keeps the outcomes in a directory, and shows them in a table there.
 type book struct {
-	trials    []trial
-	dir, page string
-	mu        sync.Mutex
+	trials []trial
+	dir    string
+	mu     sync.Mutex
 }
 
-// The table stands between these lines.
-const (
-	tableBegins = "<!-- make evidence writes this table. -->\n"
-	tableEnds   = "<!-- The table ends here. -->\n"
-)
+func (b *book) page() string { return filepath.Join(b.dir, "trials.md") }
 
 func (b *book) file(t trial, extension string) string {
 	return filepath.Join(b.dir, strings.ReplaceAll(t.command, " ", "_")+extension)
@@ -69,35 +65,11 @@ func (b *book) write(t trial, o outcome) error {
 }
 
 func (b *book) writeTable() error {
-	page, err := os.ReadFile(b.page)
-	if err != nil {
-		return err
-	}
-	before, rest, _ := strings.Cut(string(page), tableBegins)
-	old, after, ok := strings.Cut(rest, tableEnds)
-	if !ok {
-		return fmt.Errorf("%s lacks the comments between which the table stands: restore them", b.page)
-	}
-	rows := []string{"", "| Command | What it breaks | Commit | Minutes | Result |", "|---|---|---|---:|---|"}
+	rows := []string{"# Results of the trials", "", "| Command | What it breaks | Commit | Minutes | Result |", "|---|---|---|---:|---|"}
 	for _, t := range b.trials {
-		o := b.read(t)
-		if kept := rowIn(old, t); kept != "" && o.Commit == "" { // it has not been tried in this clone
-			rows = append(rows, kept)
-		} else {
-			rows = append(rows, row(t, o))
-		}
+		rows = append(rows, row(t, b.read(t)))
 	}
-	return atomicfile.Write(b.page, 0o644, []byte(before+tableBegins+strings.Join(rows, "\n")+"\n\n"+tableEnds+after))
-}
-
-// rowIn returns the row that a table has for a trial, or "".
-func rowIn(table string, t trial) string {
-	for line := range strings.SplitSeq(table, "\n") {
-		if strings.HasPrefix(line, "| `make trial T="+t.command+"` |") {
-			return line
-		}
-	}
-	return ""
+	return atomicfile.Write(b.page(), 0o644, []byte(strings.Join(rows, "\n")+"\n"))
 }
 
 func row(t trial, o outcome) string {

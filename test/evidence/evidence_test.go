@@ -14,20 +14,12 @@ import (
 	"testing"
 )
 
-// Each row in the table of results is a trial of the makefile.
+// The makefile's trials can be read.
 func TestTrialsExist(t *testing.T) {
-	text, err1 := os.ReadFile("../../" + makefile)
-	page, err2 := os.ReadFile("../../docs/internals/trials.md")
-	trials, err3 := parseTrials(string(text))
-	if err := errors.Join(err1, err2, err3); err != nil {
-		t.Fatal(err)
-	}
-	table, _, _ := strings.Cut(string(page), tableEnds)
-	for _, trial := range trials {
-		table = strings.Replace(table, rowIn(table, trial), "", 1)
-	}
-	if _, left, found := strings.Cut(table, "| `make trial T="); found {
-		t.Errorf("the makefile has no line for %.60s", left)
+	text, unread := os.ReadFile("../../" + makefile)
+	trials, err := parseTrials(string(text))
+	if err := errors.Join(unread, err); err != nil || len(trials) == 0 {
+		t.Fatalf("there are %d trials: %v", len(trials), err)
 	}
 }
 
@@ -54,9 +46,6 @@ empty: ; @true
 huge: ; @exit 1
 `
 
-// elsewhere is a result from another clone.
-const elsewhere = "| `make trial T=untried` |  | 0123abcd | 5 | It held. |\n"
-
 // The table says what passed, what failed and what did not run. A second run repeats only what has not passed with this code.
 func TestResume(t *testing.T) {
 	t.Chdir(t.TempDir())
@@ -71,18 +60,18 @@ func TestResume(t *testing.T) {
 		must(os.WriteFile(name, []byte(text), 0o644))
 	}
 	commit := func() {
-		for _, command := range []string{"init -q", "add .", "-c user.name=t -c user.email=t@example.com commit -qm change"} {
+		for _, command := range []string{"init -q", "add .", "-c user.name=t -c user.email=t@example.com commit --allow-empty -qm change"} {
 			_, err := git(strings.Fields(command)...)
 			must(err)
 		}
 	}
 	put("test/trials.mk", fakeTrials)
 	put(".gitignore", "bin\n")
-	put("page.md", "before\n"+tableBegins+"old figures\n"+elsewhere+tableEnds+"after\n")
+	put("bin/trials.md", "old figures\n")
 	commit()
-	b := &book{dir: "bin", page: "page.md", trials: []trial{{"good", "", alone, needs{}}, {"bad", "", computing, needs{}},
+	b := &book{dir: "bin", trials: []trial{{"good", "", alone, needs{}}, {"bad", "", computing, needs{}},
 		{"skipped", "", waiting, needs{}}, {"partly", "", waiting, needs{}}, {"empty", "", waiting, needs{}},
-		{"huge", "", waiting, needs{memory: 1 << 20}}, {"unchosen", "", waiting, needs{}}, {"untried", "", waiting, needs{}}}}
+		{"huge", "", waiting, needs{memory: 1 << 20}}, {"unchosen", "", waiting, needs{}}}}
 	r := &runner{book: b, chosen: regexp.MustCompile("^[^u]"), out: io.Discard}
 	expectRuns := func(want string) {
 		t.Helper()
@@ -95,9 +84,9 @@ func TestResume(t *testing.T) {
 	expectRuns("good\nbad\n")
 	s, err := currentSource()
 	must(err)
-	page, err := os.ReadFile("page.md")
+	page, err := os.ReadFile(b.page())
 	must(err)
-	for _, want := range []string{"before\n", "after\n", elsewhere, "T=good` |  | " + s.Commit + ` | 1 | It found a \| b. |`, "T=bad` |  | " + s.Commit + " | 1 | **It failed.** |",
+	for _, want := range []string{"T=good` |  | " + s.Commit + ` | 1 | It found a \| b. |`, "T=bad` |  | " + s.Commit + " | 1 | **It failed.** |",
 		"**It did not run.** Tests that were skipped: 1 (TestA/b).", "**It did not run.** It ran no test.",
 		"**It ran in part.** Tests that passed: 1. Tests that were skipped: 1 (TestA).",
 		"**It did not run.** It needs 1048576 GiB", "T=unchosen` |  |  |  | **It did not run.** |"} {

@@ -4,7 +4,7 @@
 //
 //	make evidence [ONLY=REGEXP]
 //
-// Results and logs are kept in bin/evidence. A trial that has passed with the same code does not run again, so the
+// That table, the results and the logs are kept in bin/evidence. A trial that has passed with the same code does not run again, so the
 // command can be interrupted and resumed.
 package main
 
@@ -43,7 +43,7 @@ func run(only string) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	b := &book{trials: trials, dir: "bin/evidence", page: "docs/internals/trials.md"}
+	b := &book{trials: trials, dir: "bin/evidence"}
 	if err := errors.Join(os.MkdirAll(b.dir, 0o755), b.writeTable()); err != nil {
 		return err
 	}

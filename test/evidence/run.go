@@ -33,7 +33,7 @@ type runner struct {
 // runAll runs the trials that need the whole machine, and then the other lanes side by side.
 func (r *runner) runAll(ctx context.Context) error {
 	if !slices.ContainsFunc(r.book.trials, r.chooses) {
-		return fmt.Errorf("no trial matches %q: ONLY is matched against what follows T= in %s", r.chosen, r.book.page)
+		return fmt.Errorf("no trial matches %q: ONLY is matched against what follows T= in %s", r.chosen, r.book.page())
 	}
 	source, err := currentSource()
 	if err != nil {

@@ -188,7 +188,7 @@ func (c controller) checkIsolation() {
 			c.T.Errorf("a copy runs as the user %d", uid)
 		}
 	}
-	c.must("a", "tandem cluster certificates rotate") // upgrades.md asks for it
+	c.must("a", "tandem cluster certificates rotate") // the changelog asks for it
 	c.Until("the witness has the password's name, but not the password", 3*time.Minute, func() bool {
 		return c.witnessHas(checkPasswordName) && !c.witnessHas(checkPassword)
 	})
