@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -59,7 +60,8 @@ var clients = map[string]string{
 	"static-wide-subnet":   `ip address add $4/16 dev eth0; ip route add default via 192.0.0.1; ip address add $6/64 dev eth0`,
 }
 
-// Debian's DHCP clients get a working address and default route of both IP versions, whatever the address ends in. This machine's
+// Debian's DHCP clients get a working address and default route of both IP versions, whatever the address ends in, and also beside
+// a second address that is their gateway's. This machine's
 // kernel stands for the guest's. TANDEM_CLIENTS names a directory with the clients' packages.
 func TestRealClients(t *testing.T) {
 	tier.Trial(t)
@@ -68,14 +70,25 @@ func TestRealClients(t *testing.T) {
 		tooltest.Missing(t, "the clients' packages are missing: run make trial T=dhcp-clients")
 	}
 	for name, script := range clients {
-		for _, last := range []int{0, 1, 50, 51, 254, 255} {
-			t.Run(fmt.Sprint(name, "/", last), func(t *testing.T) {
+		for _, c := range []struct {
+			last       int
+			hasGateway bool
+		}{{0, false}, {1, false}, {50, false}, {51, false}, {254, false}, {255, false}, {50, true}, {51, true}} {
+			last := c.last
+			t.Run(fmt.Sprint(name, "/", c), func(t *testing.T) {
 				t.Parallel()
 				if !tooltest.Isolated(t, unix.CLONE_NEWNS|unix.CLONE_NEWPID|unix.CLONE_NEWUTS|unix.CLONE_NEWIPC) {
 					return
 				}
 				own4, own6 := ip(fmt.Sprint("192.0.2.", last)), ip(fmt.Sprintf("2001:db8::1:%x", last))
-				sent := serveCard(t, Config{Addresses: []netip.Addr{own4, own6}, MTU: 1400, DNS: []netip.Addr{client4, client6}})
+				cfg := Config{Addresses: []netip.Addr{own4, own6}, MTU: 1400, DNS: []netip.Addr{client4, client6}}
+				if c.hasGateway {
+					cfg.Addresses = slices.Insert(cfg.Addresses, 1, gateway4(own4))
+				}
+				sent := serveCard(t, cfg)
+				if c.hasGateway {
+					tooltest.IP(t, fmt.Sprint("address add ", gateway4(own4), " dev eth0"))
+				}
 				script := strings.NewReplacer("$4", own4.String(), "$6", own6.String(), "$ROUTER", gateway4(own4).String()).Replace(script)
 				output := startClient(t, packages, script)
 				for _, to := range []netip.Addr{ip("198.51.100.7"), ip("2001:db8:7::7")} {

@@ -20,7 +20,7 @@ import (
 func TestCardChanges(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	const first, second, prefixes = "10.99.0.50", "10.99.0.60", "10.98.0.8/29,fd98:1::/64"
+	const first, second, prefixes = "10.99.0.50", "10.99.0.51", "10.98.0.8/29,fd98:1::/64"
 	l := lab.NewFilteredLAN(t)
 	for _, server := range []string{"a", "b"} {
 		l.Batch(server, "route replace default via "+lab.WorldAddress, "route replace default via "+lab.WorldAddress6)
@@ -32,6 +32,7 @@ func TestCardChanges(t *testing.T) {
 	l.Refused("a", "set db --network route:"+first+",model=e1000e", "only while the VM is off")
 	l.Refused("a", "set db --network route:"+first+","+lab.WorldAddress, "router")
 	l.Refused("a", "set db --network route:"+first+",10.99.0.64/29", "overlaps the subnet")
+	l.Refused("a", "set db --network route:"+first+",mtu=9000", "takes only 1500")
 
 	says(l, "set db --network route:"+first+","+second+","+prefixes+",mtu=1300,dns="+lab.WorldAddress, "Add its other addresses")
 	guest := l.Console("a", "db")

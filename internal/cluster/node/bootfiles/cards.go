@@ -14,6 +14,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/nic"
+	"tandem/internal/host/route"
 )
 
 // bridgeProblem returns why this host can't put one of the cards on its bridge, or "".
@@ -86,4 +87,31 @@ func JudgeCards(findings []Finding) (warnings []string, err error) {
 func (bf *Finder) SurveyCards(ctx context.Context, s *registry.Snapshot, spec client.Spec) (warnings []string, err error) {
 	q := bootRequest{Network: spec.Network, Cards: spec.Networks()}
 	return JudgeCards(bf.Survey(ctx, s, q))
+}
+
+// VetChange refuses a change of the routed card of a VM that runs, if it would do harm or would not work on some server.
+func (bf *Finder) VetChange(ctx context.Context, s *registry.Snapshot, before, now route.Config) error {
+	return vetChange(before, now, func(card route.Config) []Finding {
+		network := route.Prefix + card.String()
+		return bf.Survey(ctx, s, bootRequest{Network: network, Cards: []string{network}})
+	})
+}
+
+func vetChange(before, now route.Config, survey func(route.Config) []Finding) error {
+	var findings []Finding
+	if gained := now.Gained(before); len(gained.Addresses) > 0 { // at the other addresses, the servers would find the guest itself
+		findings = survey(gained)
+	}
+	if _, err := judgeRoute(findings); err != nil {
+		return err
+	}
+	if now.MTUOrUsual() > before.MTUOrUsual() {
+		findings = append(findings, survey(now)...)
+	}
+	for _, f := range findings {
+		if f.Route.Trouble != "" {
+			return api.Failf(http.StatusConflict, "%s could no longer run this VM: %s", f.host, f.Route.Trouble)
+		}
+	}
+	return nil
 }

@@ -29,7 +29,6 @@ import (
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
-	"tandem/internal/host/route"
 )
 
 // A VM keeps the size with which it was started until it stops, because a machine's board cannot change.
@@ -143,18 +142,13 @@ func (ed *Editor) changeCards(ctx context.Context, s *registry.Snapshot, v *clie
 	if err := specs.CheckCards(s, *v); err != nil {
 		return err
 	}
-	unproven := v.Spec
-	if !off { // The servers would find the guest itself at the addresses that it has.
-		before, _ := vmspec.Route(was)
-		now, _ := vmspec.Route(v.Spec)
-		gained := now.Gained(before)
-		if len(gained.Addresses) == 0 {
-			return nil
-		}
-		unproven = client.Spec{Network: route.Prefix + gained.String()}
+	if off {
+		_, err := ed.finder.SurveyCards(ctx, s, v.Spec)
+		return err
 	}
-	_, err := ed.finder.SurveyCards(ctx, s, unproven)
-	return err
+	before, _ := vmspec.Route(was)
+	now, _ := vmspec.Route(v.Spec)
+	return ed.finder.VetChange(ctx, s, before, now)
 }
 
 // Change changes a VM's settings, its protection or its power.
