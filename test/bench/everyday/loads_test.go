@@ -5,6 +5,7 @@
 package everyday
 
 import (
+	"context"
 	"syscall"
 	"time"
 
@@ -146,14 +147,17 @@ func (s site) withoutDaemons(measure func()) {
 	s.Protected(vmName)
 }
 
+// request sends requests on new connections.
 func (s site) request(row string, length time.Duration) int {
-	return s.requestAt(lab.LANGuest, row, 0, length)
+	ctx, cancel := context.WithCancel(s.T.Context())
+	defer cancel()
+	return lab.Must(s.connect(ctx, lab.LANGuest, row, 0)(length))
 }
 
-func (s site) requestAt(address, row string, connections int, length time.Duration) (requests int) {
+func (s site) connect(ctx context.Context, address, row string, connections int) (burst servers.Burst) {
 	s.Must(s.Inside(lab.World, func() (err error) {
-		requests, err = servers.Request(s.T.Context(), row, address, connections, length)
+		burst, err = servers.Connect(ctx, row, address, connections)
 		return err
 	}))
-	return requests
+	return burst
 }

@@ -6,8 +6,10 @@ package everyday
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -20,6 +22,7 @@ import (
 
 	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
+	"tandem/test/bench/servers"
 	"tandem/test/lab"
 )
 
@@ -45,6 +48,7 @@ func TestMeasureProtection(t *testing.T) {
 		w := newTwins(lab.NewFilteredLAN(t), c, note)
 		epoch := w.VM(lab.Witness, protected).Epoch
 		w.measure(postgres, 4, "shared cores")
+		w.measure(load{"pg-tpcb", 3000}, 4, "shared cores")
 		w.giveOwnCore()
 		for _, l := range []load{redis, nginx} {
 			w.measure(l, 20, "own core")
@@ -74,18 +78,26 @@ func newTwins(l *lab.Lab, c *contender, note recorder) twins {
 
 // measure notes the rates of both VMs, and their ratio in each round.
 func (w twins) measure(l load, connections int, setting string) {
-	for i := range w.sites {
-		for served := 0; served < l.warm; {
-			requests, _, _ := w.burst(i, l, connections)
-			served += requests
+	ctx, cancel := context.WithCancel(w.T.Context())
+	defer cancel()
+	var clients [2]servers.Burst
+	for i, s := range w.sites {
+		clients[i] = s.connect(ctx, twinAddresses[i], l.row, connections)
+	}
+	for served := 0; served < l.warm; {
+		least := math.MaxInt
+		for i := range w.sites {
+			requests, _, _ := w.burst(i, clients[i])
+			least = min(least, requests)
 		}
+		served += least
 	}
 	name := fmt.Sprintf("%s, %d clients, %s", l.row, connections, setting)
 	for round := range tier.Rounds(9) {
 		var rates [2]float64
 		for turn := range w.sites {
 			i := (round + turn) % len(w.sites)
-			requests, took, cpu := w.burst(i, l, connections)
+			requests, took, cpu := w.burst(i, clients[i])
 			rates[i] = float64(requests) / took.Seconds()
 			w.note(name+", "+twinNames[i]+", in requests a second", rates[i])
 			w.note(name+", "+twinNames[i]+", the primary's CPU, in µs a request", float64(cpu.Microseconds())/float64(requests))
@@ -95,10 +107,10 @@ func (w twins) measure(l load, connections int, setting string) {
 }
 
 // burst sends requests to one VM, and then waits until the backup has replayed them.
-func (w twins) burst(i int, l load, connections int) (requests int, took, cpu time.Duration) {
+func (w twins) burst(i int, client servers.Burst) (requests int, took, cpu time.Duration) {
 	pid := w.PID("a", twinNames[i])
 	before, began := lab.CPUTime(pid), time.Now()
-	requests = w.sites[i].requestAt(twinAddresses[i], l.row, connections, burstTime)
+	requests = lab.Must(client(burstTime))
 	took, cpu = time.Since(began), lab.CPUTime(pid)-before
 	primary := control.NewClient(w.Path("a", "run", "vms", protected, "control.sock"))
 	last := lab.Must(primary.Status()).Last

@@ -11,6 +11,8 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -30,18 +32,27 @@ type client struct {
 func (c client) run(ctx context.Context, t target, length time.Duration) (result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the connections
+	requests, err := c.connect(ctx, t)
+	if err != nil {
+		return result{}, err
+	}
+	return timeRequests(ctx, t, length, requests)
+}
+
+// connect opens connections that end with ctx, and returns a function for a request on each.
+func (c client) connect(ctx context.Context, t target) ([]func() error, error) {
 	requests := make([]func() error, t.connections)
 	for i := range requests {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(t.host, c.port))
 		if err != nil {
-			return result{}, err
+			return nil, err
 		}
 		context.AfterFunc(ctx, func() { _ = conn.Close() })
 		if requests[i], err = c.open(conn, i); err != nil {
-			return result{}, err
+			return nil, err
 		}
 	}
-	return timeRequests(ctx, t, length, requests)
+	return requests, nil
 }
 
 // timeRequests repeats each of the requests in a goroutine of its own.
@@ -120,33 +131,55 @@ func readPage(in *bufio.Reader) error {
 	return err
 }
 
-// postgresClient sends what pgbench --select-only sends, for the accounts of scale 1.
-var postgresClient = &client{"5432", func(conn net.Conn, number int) (func() error, error) {
-	const accounts = 100_000
-	cfg, err := pgconn.ParseConfig("host=127.0.0.1 user=postgres sslmode=disable")
-	if err != nil {
-		return nil, err
-	}
-	cfg.DialFunc = func(context.Context, string, string) (net.Conn, error) { return conn, nil }
-	c, err := pgconn.ConnectConfig(context.Background(), cfg) // it ends with conn
-	account := number
-	return func() error {
-		account = (account + 7919) % accounts
-		_, err := c.Exec(context.Background(), fmt.Sprintf("SELECT abalance FROM pgbench_accounts WHERE aid = %d", account+1)).ReadAll()
-		return err
-	}, err
-}}
+// These send what pgbench sends for the tables of scale 1, with --select-only and without.
+var (
+	postgresClient = sendsSQL("SELECT abalance FROM pgbench_accounts WHERE aid = :aid")
+	tpcbClient     = sendsSQL("BEGIN", "UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid", "SELECT abalance FROM pgbench_accounts WHERE aid = :aid",
+		"UPDATE pgbench_tellers SET tbalance = tbalance + 1 WHERE tid = :tid", "UPDATE pgbench_branches SET bbalance = bbalance + 1 WHERE bid = 1",
+		"INSERT INTO pgbench_history (tid, bid, aid, delta, mtime) VALUES (:tid, 1, :aid, 1, CURRENT_TIMESTAMP)", "END")
+)
 
-// plainClients are those that Request has.
-var plainClients = map[string]*client{"redis-set": redisSetClient, "nginx": nginxClient, "pg-select": postgresClient}
+// sendsSQL returns a client whose request is some statements for PostgreSQL, one after the other.
+func sendsSQL(statements ...string) *client {
+	const accounts, tellers = 100_000, 10
+	return &client{"5432", func(conn net.Conn, number int) (func() error, error) {
+		cfg, err := pgconn.ParseConfig("host=127.0.0.1 user=postgres sslmode=disable")
+		if err != nil {
+			return nil, err
+		}
+		cfg.DialFunc = func(context.Context, string, string) (net.Conn, error) { return conn, nil }
+		c, err := pgconn.ConnectConfig(context.Background(), cfg) // it ends with conn
+		account := number
+		return func() error {
+			account = (account + 7919) % accounts
+			for _, s := range statements {
+				s = strings.ReplaceAll(strings.ReplaceAll(s, ":aid", strconv.Itoa(account+1)), ":tid", strconv.Itoa(account%tellers+1))
+				if _, err := c.Exec(context.Background(), s).ReadAll(); err != nil {
+					return err
+				}
+			}
+			return nil
+		}, err
+	}}
+}
 
-// Request runs the built-in client of a row against any host. Without a number of connections, it has this set's default.
-// It connects on the calling thread, and returns how many requests were answered.
-func Request(ctx context.Context, row, host string, connections int, length time.Duration) (int, error) {
+// plainClients are those that Connect has.
+var plainClients = map[string]*client{"redis-set": redisSetClient, "nginx": nginxClient, "pg-select": postgresClient, "pg-tpcb": tpcbClient}
+
+// Burst sends requests on all of a client's connections for a time, and returns how many were answered.
+type Burst func(length time.Duration) (int, error)
+
+// Connect opens the connections of a row's built-in client to any host, on the calling thread. They end with ctx.
+// Without a number of connections, it has this set's default.
+func Connect(ctx context.Context, row, host string, connections int) (Burst, error) {
 	c := plainClients[row]
 	if c == nil {
-		return 0, fmt.Errorf("the row %s has no built-in client", row)
+		return nil, fmt.Errorf("the row %s has no built-in client", row)
 	}
-	r, err := c.run(ctx, target{host: host, connections: cmp.Or(connections, defaultConnections)}, length)
-	return r.requests, err
+	t := target{host: host, connections: cmp.Or(connections, defaultConnections)}
+	requests, err := c.connect(ctx, t)
+	return func(length time.Duration) (int, error) {
+		r, err := timeRequests(ctx, t, length, requests)
+		return r.requests, err
+	}, err
 }
