@@ -68,6 +68,7 @@ type Server struct {
 	mux    *http.ServeMux
 	guard  *http.CrossOriginProtection
 	find   func(id string) (client.Token, bool)
+	unread func() bool // find knows no tokens yet; may be nil
 	note   func(client.AuditEntry)
 
 	document func() []byte

@@ -133,7 +133,9 @@ func (s *Server) Remote() http.Handler {
 	return s.audited(func(w http.ResponseWriter, r *http.Request) {
 		g, err := s.identify(r)
 		if err != nil {
-			http.SetCookie(w, cookie("", -1))
+			if !errors.Is(err, errUnread) {
+				http.SetCookie(w, cookie("", -1))
+			}
 			Tell(w, err)
 			return
 		}
@@ -157,6 +159,17 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, g Grant) {
 // errToken is told of tokens that are of no use any more, and of wrong ones.
 var errToken = errors.New("this token is not known: it was revoked, has expired or was copied incompletely; log in with another token")
 
+// errUnread keeps a browser logged in while its server starts.
+var errUnread = errors.New("this host has not read the cluster's tokens yet: try again when it has a quorum, or ask another host")
+
+// Awaiting returns s, which calls no token wrong while unread reports that the tokens are not known yet.
+func (s *Server) Awaiting(unread func() bool) *Server {
+	s.unread = unread
+	return s
+}
+
+func (s *Server) isUnread() bool { return s.unread != nil && s.unread() }
+
 // identify returns the rights of a request. One without credentials has none. An invalid token is an error, except in
 // the cookie of a request for the dashboard's pages or its login, so that the user can log in again.
 func (s *Server) identify(r *http.Request) (Grant, error) {
@@ -173,6 +186,9 @@ func (s *Server) identify(r *http.Request) (Grant, error) {
 		return Grant{}, nil
 	}
 	g, ok := s.granted(text)
+	if !ok && s.isUnread() && strings.HasPrefix(r.URL.Path, "/v1/") {
+		return Grant{}, Fail(http.StatusServiceUnavailable, errUnread)
+	}
 	if !ok && (bearer || strings.HasPrefix(r.URL.Path, "/v1/") && r.URL.Path != sessionPath) {
 		return Grant{}, client.Failure{Code: http.StatusUnauthorized, Err: errToken, Role: client.View}
 	}

@@ -953,7 +953,7 @@
       description: "RoutedCard is the state of the routed card of a VM that runs."
       required: ["mtu"]
       properties:
-        "mtu": {"type":"integer","description":"in force, in bytes; it is not raised above the one that the VM was started with, unless that was 1500"}
+        "mtu": {"type":"integer","description":"in force, in bytes; it is not raised above the one that the VM was started with, unless that was 1500; 0 while the primary's host does not report"}
         "pending": {"items":{"type":"string"},"type":"array","description":"the hosts whose copies do not have the card's newest settings yet"}
     Sample:
       type: object

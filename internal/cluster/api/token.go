@@ -74,6 +74,9 @@ func (s *Server) postSession(w http.ResponseWriter, r *http.Request) {
 		}
 		text := strings.TrimSpace(q.Token)
 		g, ok := s.granted(text)
+		if !ok && s.isUnread() {
+			return nil, Fail(http.StatusServiceUnavailable, errUnread)
+		}
 		if !ok {
 			return nil, client.Failure{Code: http.StatusUnauthorized, Err: errToken, Role: client.View}
 		}

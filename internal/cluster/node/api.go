@@ -184,7 +184,7 @@ func AuditCommands(routes []api.Route) audit.Commands {
 
 // apiServer serves the routes within the limits of each token.
 func (n *Node) apiServer() *api.Server {
-	return api.New(n.routes(), web.Handler(), n.gate.FindToken, n.trail.Note)
+	return api.New(n.routes(), web.Handler(), n.gate.FindToken, n.trail.Note).Awaiting(n.gate.Unread)
 }
 
 // serveAPI opens the socket, in place of one that a daemon before us left, and the

@@ -104,6 +104,9 @@ func (gt *Gate) FindToken(id string) (client.Token, bool) {
 	return TokenOf(t)
 }
 
+// Unread reports that this host is in a cluster, and has not read its records since the daemon started.
+func (gt *Gate) Unread() bool { return gt.records.Seen() == nil && gt.records.Self() != "" }
+
 // Tokens lists the API tokens, without their secrets.
 func (gt *Gate) Tokens(ctx context.Context) ([]client.Token, error) {
 	s, err := gt.records.Current(ctx)
