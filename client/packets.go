@@ -12,7 +12,7 @@ type Firewall struct {
 
 // RoutedCard is the state of the routed card of a VM that runs.
 type RoutedCard struct {
-	MTU     int      `json:"mtu"`               // in force, in bytes; it is not raised above the one that the VM was started with, unless that was 1500
+	MTU     int      `json:"mtu"`               // in force, in bytes; it is not raised above the one that the VM was started with, unless that was 1500; 0 while the primary's host does not report
 	Pending []string `json:"pending,omitempty"` // the hosts whose copies do not have the card's newest settings yet
 }
 

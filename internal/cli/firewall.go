@@ -10,24 +10,17 @@ import (
 	"tandem/client"
 )
 
-// awaitRules waits until a VM's primary has its newest rules, if the VM runs.
-func awaitRules(ctx context.Context, daemon *client.Client, vm string) error {
-	if !awaitSettled(ctx, daemon, vm, func(v client.VMInfo) bool { return v.Firewall == nil || !v.Firewall.Pending }) {
-		return fmt.Errorf("the rules are stored, but the primary of %s has not confirmed them: tandem status shows what delays its host", vm)
-	}
-	return nil
-}
-
-// awaitSettled reports whether a VM comes to fulfil a condition before it counts as stuck.
-func awaitSettled(ctx context.Context, daemon *client.Client, vm string, settled func(client.VMInfo) bool) bool {
+// awaitNetwork waits until the copies of a VM that runs have its newest rules and the newest settings of its routed card.
+func awaitNetwork(ctx context.Context, daemon *client.Client, vm string) error {
 	ctx, cancel := context.WithTimeout(ctx, stuckTime)
 	defer cancel()
 	for ; ctx.Err() == nil; <-after() {
-		if v, err := daemon.VM(ctx, vm); err == nil && settled(v) {
-			return true
+		v, err := daemon.VM(ctx, vm)
+		if err == nil && (v.Firewall == nil || !v.Firewall.Pending) && (v.RoutedCard == nil || len(v.RoutedCard.Pending) == 0) {
+			return nil
 		}
 	}
-	return false
+	return fmt.Errorf("the whole change is stored, but a copy of %s has not confirmed it: tandem info %[1]s shows what is pending, and tandem status what delays that host", vm)
 }
 
 // printPackets prints the state of a VM's firewall, and what was dropped.

@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -11,14 +10,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/vmspec"
 )
-
-// awaitRoute waits until each copy of a VM has the newest settings of its routed card.
-func awaitRoute(ctx context.Context, daemon *client.Client, vm string) error {
-	if !awaitSettled(ctx, daemon, vm, func(v client.VMInfo) bool { return v.RoutedCard == nil || len(v.RoutedCard.Pending) == 0 }) {
-		return fmt.Errorf("the card is stored, but a copy of %s has not confirmed it: tandem info %[1]s names its host, and tandem status shows what delays it", vm)
-	}
-	return nil
-}
 
 // printRoutedCard prints where the routed card of a VM that runs differs from its settings.
 func printRoutedCard(w io.Writer, v client.VMInfo) {

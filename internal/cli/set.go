@@ -52,11 +52,8 @@ func setCommand() *cobra.Command {
 				q.Force = client.IsConfirmed(ctx)
 				return daemon.ChangeVM(ctx, list[0], q)
 			})
-			if err == nil && c.Flags().Changed("allow") {
-				err = awaitRules(ctx, daemon, list[0])
-			}
-			if err == nil && c.Flags().Changed("network") {
-				err = awaitRoute(ctx, daemon, list[0])
+			if err == nil && (c.Flags().Changed("allow") || c.Flags().Changed("network")) {
+				err = awaitNetwork(ctx, daemon, list[0])
 			}
 			if err != nil {
 				return err

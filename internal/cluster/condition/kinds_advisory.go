@@ -12,8 +12,8 @@ var (
 		Variants: Variants{CommandNotRun: repairCommand},
 		Guide:    "monitoring.md#check-the-service", Commands: []string{seeTests, seeConsole, resetIfHung}})
 	AddressUnused = advisoryKinds.declare("address-unused", Meaning{Severity: warning, Message: notify.Attention,
-		Means:  "The guest answers at only one of the two addresses of its routed card.",
-		Remedy: "Turn DHCP and DHCPv6 on in the guest, or give it the address {subject} by hand.",
+		Means:  "The guest answers at some addresses of its routed card, but not at this one.",
+		Remedy: "Add {subject} in the guest; DHCP and DHCPv6 give it only the first address of each IP version. For a prefix, you can instead list an address in the card that the guest uses.",
 		Guide:  "routed.md#if-the-guest-cant-be-reached", Commands: []string{seeConsole}})
 	SharedAddress = advisoryKinds.declare("shared-address", Meaning{Severity: warning, Traits: Outside, Message: notify.Outage,
 		Means:  "Two VMs of the cluster use one address.",

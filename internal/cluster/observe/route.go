@@ -3,28 +3,37 @@
 package observe
 
 import (
+	"slices"
+
 	"tandem/client"
+	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 )
 
-// RoutedCardOf returns the state of a VM's routed card, or nil if its primary reports none.
+// RoutedCardOf returns the state of a VM's routed card, or nil if it has none or no primary. A backup counts only while it could take over.
 func RoutedCardOf(s *registry.Snapshot, v client.VM) *client.RoutedCard {
 	primary := s.Claims[v.Name].Node
 	cfg, routed := vmspec.Route(v.Spec)
-	mtu := s.Alive[primary].Packets[v.Name].MTU
-	if !routed || !s.Copies[v.Name][primary].Alive || mtu == 0 {
+	if !routed || !s.Copies[v.Name][primary].Alive {
 		return nil
 	}
-	card, wanted := &client.RoutedCard{MTU: mtu}, registry.DigestRoute(cfg.String())
-	if s.CopyBefore(v.Name, specs.SeveralRelease) != "" { // such a copy reports no settings, and they can't change while it runs
-		return card
+	report, reports := s.Alive[primary]
+	card := &client.RoutedCard{MTU: report.Packets[v.Name].MTU}
+	switch {
+	case s.CopyBefore(v.Name, specs.SeveralRelease) != "": // such a copy reports no settings, and they can't change while it runs
+		return nil
+	case reports && card.MTU == 0: // it is starting or ending
+		return nil
 	}
-	for _, h := range s.Nodes {
-		if s.Copies[v.Name][h.Name].Alive && s.Alive[h.Name].Packets[v.Name].Route != wanted {
-			card.Pending = append(card.Pending, h.Name)
+	hosts, in := []string{primary}, InstanceOf(s, v)
+	for _, b := range in.Backups() {
+		if b.State == cluster.Protected {
+			hosts = append(hosts, b.Host)
 		}
 	}
+	wanted := registry.DigestRoute(cfg.String())
+	card.Pending = slices.DeleteFunc(hosts, func(host string) bool { return s.Alive[host].Packets[v.Name].Route == wanted })
 	return card
 }

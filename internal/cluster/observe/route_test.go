@@ -3,27 +3,44 @@
 package observe
 
 import (
+	"cmp"
+	"strings"
 	"testing"
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
 )
 
-// A copy is pending until it reports the card's settings. One of release 0.10 reports none, and its card can't have changed.
+// A copy that could serve is pending until it reports the card's settings. One of release 0.10 reports none, and its card can't have changed.
 func TestPendingCopies(t *testing.T) {
-	v := client.VM{Name: "web", Spec: client.Spec{Network: "route:192.0.2.7"}}
-	reports := func(settings string) registry.Alive {
-		return registry.Alive{Packets: map[string]registry.Packets{"web": {Route: registry.DigestRoute(settings), MTU: 1500}}}
-	}
-	for _, c := range []struct {
-		program, settings string
-		pending           bool
-	}{{"0.11.0", "192.0.2.7", false}, {"0.11.0", "192.0.2.8", true}, {"0.11.0", "", true}, {"0.10.0", "", false}} {
-		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b"}}, Claims: map[string]registry.Claim{"web": {Node: "a"}},
-			Copies: map[string]map[string]registry.Copy{"web": {"a": {Alive: true}, "b": {Alive: true, Program: c.program}}},
-			Alive:  map[string]registry.Alive{"a": reports("192.0.2.7"), "b": reports(c.settings)}}
-		if got := RoutedCardOf(s, v).Pending; len(got) > 0 != c.pending {
-			t.Errorf("%+v: %q are pending", c, got)
+	const now, before = "192.0.2.7", "192.0.2.8"
+	v := client.VM{Name: "web", Power: true, FT: true, Spec: client.Spec{Network: "route:" + now}}
+	for what, c := range map[string]struct {
+		reports map[string]string
+		program string
+		dropped bool // the primary goes on without the backup
+		pending string
+	}{
+		"both have it":               {reports: map[string]string{"a": now, "b": now}},
+		"the backup lacks it":        {reports: map[string]string{"a": now, "b": before}, pending: "b"},
+		"its daemon is stopped":      {reports: map[string]string{"a": now}, pending: "b"},
+		"the primary's is stopped":   {reports: map[string]string{"b": now}, pending: "a"},
+		"the backup's host has died": {reports: map[string]string{"a": now, "b": before}, dropped: true},
+		"the backup is older":        {reports: map[string]string{"a": now}, program: "0.10.0"},
+	} {
+		claim := registry.Claim{Node: "a", Owner: "first", Epoch: 2}
+		if c.dropped {
+			claim.Epoch++
+		}
+		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b"}}, Claims: map[string]registry.Claim{"web": claim}, Alive: map[string]registry.Alive{},
+			States: map[string]registry.State{"web": {Backup: &registry.Backup{Host: "b", Token: "second", Owner: "first", Epoch: 2}}},
+			Copies: map[string]map[string]registry.Copy{"web": {"a": {Alive: true, Token: "first"}, "b": {Alive: true, Token: "second", State: control.Replaying, Program: c.program}}}}
+		for host, settings := range c.reports {
+			s.Alive[host] = registry.Alive{Packets: map[string]registry.Packets{"web": {Route: registry.DigestRoute(settings), MTU: 1500}}}
+		}
+		if got := cmp.Or(RoutedCardOf(s, v), new(client.RoutedCard)).Pending; strings.Join(got, " ") != c.pending {
+			t.Errorf("%s: %q are pending", what, got)
 		}
 	}
 }

@@ -120,6 +120,9 @@ func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
 		return f, false
 	}
 	a.arrive(vswitch.MAC(f.Data[6:]))
+	if refusesReply(p) {
+		return f, false
+	}
 	if d, ok := p.datagram(); ok && p.To == a.ip && isProbe(d) {
 		return g.probeToQuery(a, d)
 	}

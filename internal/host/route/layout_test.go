@@ -181,3 +181,19 @@ func TestGuestHasAddressOfGateway(t *testing.T) {
 		}
 	}
 }
+
+// An ICMP error about a late reply to a probe stays with the gateway, and one about a packet of the guest reaches it.
+func TestErrorAboutProbe(t *testing.T) {
+	for guest, client := range pairs {
+		for data, reaches := range map[string]bool{string(newProbe(probeReply, 0)): false, "a datagram of the guest": true} {
+			failure := Packet{client, guest, unix.IPPROTO_ICMP, []byte{3, 3, 7: 0}}
+			if guest.Is6() {
+				failure.protocol, failure.payload = unix.IPPROTO_ICMPV6, []byte{1, 4, 7: 0}
+			}
+			failure.payload = append(failure.payload, udp(guest, client, 40000, []byte(data)).frame(clientMAC, serverMAC)[etherLen:]...)
+			if got := newBench().gets(failure.frame(serverMAC, clientMAC)); got != nil != reaches {
+				t.Errorf("%v, %q: the guest gets %x", guest, data, got)
+			}
+		}
+	}
+}

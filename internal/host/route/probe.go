@@ -39,6 +39,17 @@ func isProbe(d datagram) bool {
 	return d.to.Port() == ProbePort && len(d.data) > len(probeMagic) && len(d.data) <= maxMTU && bytes.HasPrefix(d.data, []byte(probeMagic))
 }
 
+// refusesReply reports whether a packet is the ICMP error of a machine that has stopped waiting for the reply to its probe. The guest
+// has not sent that reply, so its firewall would count the error as a stranger's packet.
+func refusesReply(p Packet) bool {
+	const unreachable4, unreachable6, icmpLen = 3, 1, 8
+	protocol, kind, quoted := byte(unix.IPPROTO_ICMP), byte(unreachable4), icmpLen+ipv4Len+udpLen
+	if p.To.Is6() {
+		protocol, kind, quoted = unix.IPPROTO_ICMPV6, unreachable6, icmpLen+ipv6Len+udpLen
+	}
+	return p.protocol == protocol && len(p.payload) > quoted && p.payload[0] == kind && bytes.HasPrefix(p.payload[quoted:], []byte(probeMagic))
+}
+
 func newProbe(kind probeKind, size int) []byte {
 	b := append([]byte(probeMagic), byte(kind))
 	b = append(b, rand.Text()...)[:smallProbe]
