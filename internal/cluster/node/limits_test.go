@@ -79,7 +79,7 @@ func TestIdleClientsGiveWay(t *testing.T) {
 	}
 	done := make(chan error, 1)
 	go func() { done <- n.Run(t.Context()) }()
-	t.Cleanup(func() { <-done })
+	t.Cleanup(func() { _ = <-done }) // the test's end has cancelled it
 	for _, l := range []struct {
 		network, address, path string
 		limit                  int
