@@ -35,17 +35,15 @@ type Task func()
 type Thread struct {
 	active  atomic.Bool
 	changed chan struct{}
+	alone   time.Time // when the guest's thread was last found to have only one CPU
 
 	_     cpu.CacheLinePad // mu is written in every round
 	mu    sync.Mutex       // held during a round
 	tasks []*Task
 }
 
-// New returns an inactive Thread, or nil if the process has only one CPU. It lasts as long as the process.
+// New returns an inactive Thread. It lasts as long as the process.
 func New() *Thread {
-	if runtime.NumCPU() == 1 {
-		return nil
-	}
 	t := &Thread{changed: make(chan struct{}, 1)}
 	go t.run()
 	return t
@@ -70,9 +68,9 @@ func (t *Thread) Add(task Task) (remove func()) {
 // Active reports whether work may be left to the tasks.
 func (t *Thread) Active() bool { return t != nil && t.active.Load() }
 
-// Activate starts or stops the polling. One more round begins after a stop, so no work that was left to the tasks is forgotten.
+// Activate starts or stops the polling, which needs a second CPU. One more round begins after a stop, so no work that was left to the tasks is forgotten.
 func (t *Thread) Activate(on bool) {
-	if t == nil || t.active.Load() == on {
+	if t == nil || t.active.Load() == on || on && t.hasOneCPU() {
 		return
 	}
 	t.active.Store(on)
@@ -80,6 +78,19 @@ func (t *Thread) Activate(on bool) {
 	case t.changed <- struct{}{}:
 	default:
 	}
+}
+
+// hasOneCPU reports that the polling would only take turns with the guest. The CPUs of a process can change while it runs.
+func (t *Thread) hasOneCPU() bool {
+	if time.Since(t.alone) < time.Second {
+		return true
+	}
+	var cpus unix.CPUSet
+	if unix.SchedGetaffinity(0, &cpus) != nil || cpus.Count() > 1 {
+		return false
+	}
+	t.alone = time.Now()
+	return true
 }
 
 // Help runs a round of an active Thread on the calling thread, unless one is under way.

@@ -7,16 +7,17 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"tandem/internal/host/offload"
 )
 
 func newThread(t *testing.T) *offload.Thread {
 	t.Helper()
-	thread := offload.New()
-	if thread == nil {
+	if runtime.NumCPU() == 1 {
 		t.Skip("this host has one CPU")
 	}
-	return thread
+	return offload.New()
 }
 
 // expect waits for the next value that a task has handled.
@@ -70,5 +71,24 @@ func TestQueue(t *testing.T) {
 			}
 			want++
 		}
+	}
+}
+
+// A thread stays inactive if its guest has been limited to one CPU since the start, as --host-cpus does.
+func TestOneCPU(t *testing.T) {
+	thread := newThread(t)
+	runtime.LockOSThread() // it ends with the test, and its limit with it
+	var cpus unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &cpus); err != nil {
+		t.Fatal(err)
+	}
+	for cpu := 0; cpus.Count() > 1; cpu++ {
+		cpus.Clear(cpu)
+	}
+	if err := unix.SchedSetaffinity(0, &cpus); err != nil {
+		t.Fatal(err)
+	}
+	if thread.Activate(true); thread.Active() {
+		t.Error("the thread polls on the guest's only CPU")
 	}
 }

@@ -52,7 +52,7 @@ func TestMeasureProtection(t *testing.T) {
 		w.giveOwnCore()
 		for _, l := range []load{redis, nginx} {
 			w.measure(l, 20, "own core")
-			w.measure(l, 200, "own core")
+			w.measure(load{l.row, l.warm / 10}, 200, "own core")
 		}
 		if w.VM(lab.Witness, protected).Epoch != epoch {
 			t.Error("a copy was given up, so these figures do not count: try again on a quiet host")

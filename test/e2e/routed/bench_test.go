@@ -84,6 +84,15 @@ func TestMeasureFirewallAndGuests(t *testing.T) {
 	}
 	lab.Report(t, "Redis answers %.0f requests a second without a firewall, and %.0f with four rules.", lab.Median(rates[0]), lab.Median(rates[1]))
 
+	var direct, tunnelled []float64
+	for range 9 {
+		l.Batch(lab.World, "route replace "+db+" via "+l.SubnetAddress("b"))
+		tunnelled = append(tunnelled, rate(l, db+":6379", clients))
+		l.Batch(lab.World, "route replace "+db+" via "+l.SubnetAddress("a"))
+		direct = append(direct, rate(l, db+":6379", clients))
+	}
+	lab.Report(t, "Redis answers %.0f requests a second from the world, and %.0f if those pass the tunnel.", lab.Median(direct), lab.Median(tunnelled))
+
 	for _, server := range []string{"a", "b"} {
 		l.CreateRouted("client", "private", "--host", server)
 		guest := l.Console(server, "client")
