@@ -5,8 +5,6 @@
 package everyday
 
 import (
-	"time"
-
 	"github.com/prometheus/procfs"
 
 	"tandem/internal/host/control"
@@ -19,18 +17,14 @@ type counter struct {
 	value float64
 }
 
-// count reads the counters of a VM's copies. The guest runs on the main thread of the primary. That thread's time in the host's
-// kernel is mostly I/O, which it does itself when it has run out of work.
+// count reads the counters of a VM's copies. The guest runs on the main thread of the primary.
 func (s site) count(copies []replica) []counter {
-	const userTick = float64(10 * time.Millisecond / time.Microsecond)
 	primary := copies[0]
 	thread := lab.Must(lab.Must(procfs.NewProc(primary.pid)).Thread(primary.pid))
-	stat, io := lab.Must(thread.Stat()), lab.Must(thread.IO())
+	io := lab.Must(thread.IO())
 	status := lab.Must(control.NewClient(s.Path(primary.host, "run", "vms", vmName, "control.sock")).Status())
 	list := []counter{
-		{"the guest's thread, in µs a request", float64(lab.Must(thread.Schedstat()).RunningNanoseconds) / 1000},
-		{"of that in the host's kernel, in µs a request", float64(stat.STime) * userTick},
-		{"its reads and writes, for 100 requests", 100 * float64(io.SyscR+io.SyscW)},
+		{"reads and writes of the guest's thread, for 100 requests", 100 * float64(io.SyscR+io.SyscW)},
 		{"its wake-ups, for 100 requests", 100 * float64(lab.Must(thread.NewStatus()).VoluntaryCtxtSwitches)},
 		{"exits from translated code, for 100 requests", 100 * float64(status.Engine.Entries)},
 		{"log entries, for 100 requests", 100 * float64(status.Entries)},

@@ -5,13 +5,11 @@
 package everyday
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -41,7 +39,7 @@ var twinNames, twinAddresses = [2]string{protected, unprotected}, [2]string{lab.
 // What protection costs. A protected and an unprotected VM take turns in short bursts, so a change in the machine's speed reaches both.
 //
 // First all processes share the cores. Then the primaries have one core for themselves, as on a server of their own. The client and the
-// backup share another, on which the backup acknowledges at once, but replays only between the bursts.
+// backup share another, on which the backup yields to the client, and catches up between the bursts.
 func TestMeasureProtection(t *testing.T) {
 	tier.Trial(t)
 	compare(t, func(t *testing.T, c *contender, note recorder) {
@@ -118,7 +116,7 @@ func (w twins) burst(i int, client servers.Burst) (requests int, took, cpu time.
 	return requests, took, cpu
 }
 
-// giveOwnCore leaves the first core to the primaries. The backup's replay gets the second only while nothing else wants it.
+// giveOwnCore leaves the first core to the primaries. The backup gets the second only while nothing else wants it.
 func (w twins) giveOwnCore() {
 	var allowed, first, second unix.CPUSet
 	w.Must(unix.SchedGetaffinity(0, &allowed))
@@ -137,9 +135,9 @@ func (w twins) giveOwnCore() {
 	for _, name := range twinNames {
 		w.pin(w.PID("a", name), &first)
 	}
-	ran := func(thread procfs.Proc) uint64 { return lab.Must(thread.Schedstat()).RunningNanoseconds }
-	replaying := slices.MaxFunc(lab.Must(procfs.AllThreads(backup)), func(a, b procfs.Proc) int { return cmp.Compare(ran(a), ran(b)) })
-	w.Must(unix.SchedSetAttr(replaying.PID, &unix.SchedAttr{Policy: unix.SCHED_IDLE}, 0))
+	for _, thread := range lab.Must(procfs.AllThreads(backup)) { // Go's other threads would spin while they wait for the one that replays
+		w.Must(unix.SchedSetAttr(thread.PID, &unix.SchedAttr{Policy: unix.SCHED_IDLE}, 0))
+	}
 }
 
 func (w twins) pin(pid int, cpus *unix.CPUSet) {
