@@ -64,6 +64,9 @@ func TestFirewall(t *testing.T) {
 	l := lab.NewFilteredLAN(t)
 	l.CreateRouted("db", "10.99.0.50", "--host", "a", "--service-port", "6379", "--allow", "tcp:6379,from=web")
 	l.Until("the servers' check passes", time.Minute, func() bool { return l.VM("b", "db").GuestAnswers.Verdict == client.Yes })
+	if lab.Greet(l.DialFrom("b", service)) != nil {
+		t.Error("a program on a server uses the port that is open only for its check")
+	}
 	refused := func(when string) {
 		if conn, err := l.DialFrom(lab.World, service); err == nil {
 			conn.Close()

@@ -109,7 +109,7 @@ func TestPrivateCard(t *testing.T) {
 	l.Batch(lab.World, "route add 10.98.0.60 via "+l.SubnetAddress("b"))
 	sawNothing := watchRouter(l, "ip saddr . ip daddr { 10.237.0.0/16 . 0.0.0.0/0, 10.98.0.0/16 . 10.237.0.0/16 }")
 	pasteFirewall(l)
-	l.CreateRouted("db", "private", "--host", "a", "--service-port", "6379", "--allow", "tcp:6379,from=web")
+	l.CreateRouted("db", "private", "--host", "a", "--service-port", "6379", "--allow", "tcp:6379,from=web,from=169.254.0.0/17") // the test writes from the servers
 	l.CreateRouted("web", "10.98.0.60", "--host", "b")
 	proven := func(primary string) {
 		l.Until("the other server reaches db on "+primary, 3*time.Minute, func() bool {
