@@ -77,9 +77,12 @@ func TestIdleClientsGiveWay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	done := make(chan error, 1)
-	go func() { done <- n.Run(t.Context()) }()
-	t.Cleanup(func() { _ = <-done }) // the test's end has cancelled it
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = n.Run(t.Context()) // the test's end cancels it
+	}()
+	t.Cleanup(func() { <-done })
 	for _, l := range []struct {
 		network, address, path string
 		limit                  int
