@@ -137,6 +137,10 @@ func TestPrivateCard(t *testing.T) {
 	l.Must(syscall.Kill(l.Daemon("a"), syscall.SIGKILL))
 	outward.GoesOn("without the daemon")
 	l.StartDaemon("a")
+	l.Until("the tunnel is back", 3*time.Minute, func() bool { // a request on the old connection waits only 30 s
+		conn, err := l.DialFrom("b", address)
+		return err == nil && conn.Close() == nil
+	})
 	f.follows("after the restart of a daemon")
 
 	l.PowerOff("a")
