@@ -210,9 +210,13 @@ bin/debian-network.tar: | tools
 	$(MMDEBSTRAP) --variant=minbase --include=systemd-sysv,dbus,udev,iproute2,ifupdown,bridge-utils,netplan.io,network-manager,nftables,iptables \
 		trixie $@.part.tar $(MIRROR) && mv $@.part.tar $@
 
+# Three rounds are too few for benchstat's usual confidence, so it shows every difference, and at least the range of three rounds.
+BENCHSTAT = $(GO) run golang.org/x/perf/cmd/benchstat@v0.0.0-20260929162123-406019bb8b68 -row /row -col /engine -confidence 0.75 -alpha 1
+# TABULATE keeps a command's results in bin/TARGET.txt and prints their tables, also if it fails halfway.
+TABULATE = { $(1); echo $$? >bin/$@.status; } | tee -i bin/$@.txt; $(BENCHSTAT) bin/$@.txt && exit $$(cat bin/$@.status)
 bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-system-misc qemu-system-x86 mtools iperf3 iputils-ping iproute2 busybox-static openssh-client
 bench: tools build ## benchmarks; flags in BENCH, such as "--set servers", "--set paper" or "--set network"
-	$(GO) run ./test/bench --tandem $(CURDIR)/$(BIN) $(BENCH)
+	$(call TABULATE,$(GO) run ./test/bench --tandem $(CURDIR)/$(BIN) $(BENCH))
 
 export GO_LICENSES = $(HOME)/.cache/tandem/tools/go-licenses-v2.0.1/go-licenses
 $(GO_LICENSES):

@@ -387,7 +387,7 @@ bench-routed: build ## the request rates and the pause of a routed card beside t
 
 bench-cluster: TOOLS = iproute2 e2fsprogs openssh-client
 bench-cluster: tools build ## the tutorial's guest in a cluster: boots, short programs, Redis and nginx; OTHER=program measures a second tandem; as root
-	TANDEM_OTHER=$(abspath $(OTHER)) $(E2E:./test/e2e=./test/bench/everyday) -run 'TestMeasure(Cluster|Protection)'
+	$(call TABULATE,TANDEM_OTHER=$(abspath $(OTHER)) $(E2E:./test/e2e=./test/bench/everyday) -run 'TestMeasure(Cluster|Protection)')
 
 bench-classes: ## each class of x86 instructions in both translators, against the host
 	$(GO) test -run '^$$' -bench Classes -benchtime 50ms ./internal/machine/x86/cpu

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command bench times the same programs on this host, in tandem and in other
-// emulators, and prints the medians side by side.
+// emulators, and prints each time in Go's benchmark format: see package results.
 //
 //	programs/*.c ──host's gcc───► bench-native          console lines
 //	     └────guest's gcc──► initrd ─┬─► tandem ──────► BENCH-BEGIN name
@@ -39,6 +39,7 @@ import (
 	"tandem/test/bench/firmware"
 	"tandem/test/bench/network"
 	"tandem/test/bench/paper"
+	"tandem/test/bench/results"
 	"tandem/test/bench/servers"
 )
 
@@ -47,8 +48,22 @@ const bootRow = "boot"
 
 // benchmarks are the rows of the set of that name, in the order of programs/main.c.
 var benchmarks = []string{
-	"int_core", "sha256", "chase64M", "memcpy64M", "stream64M", "fmatmul256", "fmatmul256_fma", "nbody",
-	"interp", "calls", "forkexec", "pipe", "getpid", "pagefault", "gzip32M", "gunzip32M",
+	"int_core",       // a bitwise CRC, a random number generator, remainders and a sieve, all within the caches
+	"sha256",         // 256 MiB in plain C: rotations and many live registers
+	"chase64M",       // dependent loads along a random cycle: cache and TLB misses
+	"memcpy64M",      // the C library's memcpy
+	"stream64M",      // copy, scale, add and triad over three arrays of doubles
+	"fmatmul256",     // products of matrices of doubles, with separate multiply and add
+	"fmatmul256_fma", // the same with fused multiply-add
+	"nbody",          // a five-body simulation: square roots and divisions
+	"interp",         // a bytecode interpreter, with an indirect jump for each instruction
+	"calls",          // recursion, and calls through a table in random order
+	"forkexec",       // fork, exec of a static binary, exit and wait
+	"pipe",           // one byte to another process and back: context switches
+	"getpid",         // the system call getppid
+	"pagefault",      // first touches of 4 KiB pages
+	"gzip32M",        // deflate of text: hash chains and Huffman codes
+	"gunzip32M",      // inflate of the same data
 }
 
 // otherSets have packages and flags of their own.
@@ -59,7 +74,6 @@ type options struct {
 	rounds  int
 	only    []string
 	engines []string
-	format  string
 	timeout time.Duration
 	paths   paths
 }
@@ -86,7 +100,7 @@ func main() {
 func run(ctx context.Context, args []string, out io.Writer) error {
 	switch chosenSet(args) {
 	case servers.Set:
-		return servers.Run(ctx, args, out, cpuModel())
+		return servers.Run(ctx, args, out)
 	case everyday.Set:
 		return everyday.Run(ctx, args, out)
 	case firmware.Set:
@@ -116,12 +130,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	defer os.RemoveAll(o.paths.dir)
-	r := newReport(ctx, o, chosen)
-	failed := measure(ctx, o, chosen, r)
-	if err := r.print(out, o.format); err != nil {
-		return err
+	w := results.New(out, o.set.name)
+	if slices.ContainsFunc(chosen, func(e engine) bool { return strings.HasPrefix(e.name, "qemu") }) {
+		w.Config("qemu", version(ctx, o.paths.qemu, "--version"))
 	}
-	return failed
+	w.Config("gcc", version(ctx, hostCompiler.name, "--version"))
+	w.Config("guest-gcc", version(ctx, guestCompilers[o.paths.arch].name, "--version"))
+	return measure(ctx, o, chosen, w)
 }
 
 // chosenSet returns the value of --set, before it is known which other flags there are.
@@ -139,10 +154,9 @@ func parse(args []string) (options, error) {
 	f := pflag.NewFlagSet("bench", pflag.ContinueOnError)
 	f.SortFlags = false
 	chosen := f.String("set", sets[0].name, "what to run: "+strings.Join(setNames(), ", ")+"; or "+strings.Join(otherSets, ", ")+", which have their own --help")
-	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs; the table shows medians")
+	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs")
 	f.StringSliceVar(&o.only, "only", nil, "rows to measure; default all of the set")
 	f.StringSliceVar(&o.engines, "engines", []string{"native", "tandem", "qemu"}, "engines to measure, of "+strings.Join(engineNames(), ","))
-	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.DurationVar(&o.timeout, "timeout", 15*time.Minute, "for one run of one engine")
 	f.StringVar(&o.paths.tandem, "tandem", "bin/tandem", "the tandem to measure")
 	f.StringVar((*string)(&o.paths.arch), "arch", string(image.RISCV64), "the guest's processor: riscv64 or amd64")
@@ -164,8 +178,6 @@ func parse(args []string) (options, error) {
 		return o, fmt.Errorf("%q is no flag: rows are chosen with --only", f.Arg(0))
 	case o.rounds < 1:
 		return o, fmt.Errorf("--rounds %d: give at least 1", o.rounds)
-	case !slices.Contains([]string{"text", "markdown", "json"}, o.format):
-		return o, fmt.Errorf("--format %s: text, markdown or json", o.format)
 	}
 	o.set = sets[i]
 	for _, name := range o.only {
@@ -176,7 +188,7 @@ func parse(args []string) (options, error) {
 	return o, nil
 }
 
-// names are the programs of a run, in the order of the table.
+// names are the programs of a run, in the order of the results.
 func (o *options) names() []string {
 	if len(o.only) == 0 {
 		return o.set.programs
@@ -186,7 +198,7 @@ func (o *options) names() []string {
 
 // measure runs all rounds. An engine that failed takes no part in later ones,
 // and what it measured before stays.
-func measure(ctx context.Context, o options, chosen []engine, r *report) error {
+func measure(ctx context.Context, o options, chosen []engine, w *results.Writer) error {
 	want, err := oracle(ctx, o, chosen)
 	if err != nil {
 		return err
@@ -208,13 +220,13 @@ func measure(ctx context.Context, o options, chosen []engine, r *report) error {
 			if err == nil {
 				err = compare(got, want)
 			}
-			r.add(e.name, got)
+			o.report(w, e.name, got)
 			if err != nil {
 				failed[e.name] = fmt.Errorf("%s: %w", who, err)
 				fmt.Fprintln(os.Stderr, failed[e.name])
 			}
 			if ctx.Err() != nil {
-				return errors.New("interrupted: the table has what was measured before")
+				return errors.New("interrupted")
 			}
 		}
 	}
@@ -225,6 +237,19 @@ func measure(ctx context.Context, o options, chosen []engine, r *report) error {
 		}
 	}
 	return errors.Join(all...)
+}
+
+// report prints the times of one run. A native process boots nothing.
+func (o *options) report(w *results.Writer, engine string, got *reading) {
+	rows := o.names()
+	if engine != native && (len(o.only) == 0 || slices.Contains(o.only, bootRow)) {
+		rows = append([]string{bootRow}, rows...)
+	}
+	for _, row := range rows {
+		if t, ok := got.times[row]; ok {
+			w.Add(row, engine, results.Figures{results.Seconds: t.Seconds()})
+		}
+	}
 }
 
 // oracle runs the programs natively for their checksums, if no column does.

@@ -8,19 +8,16 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"tandem/internal/base/tooltest"
 )
 
-// The rows are the programs of main.c, in its order, and docs/internals/benchmarks.md
-// says of each what it measures.
+// The rows are the programs of main.c, in its order.
 func TestPrograms(t *testing.T) {
 	source, err := sources.ReadFile("programs/main.c")
 	if err != nil {
@@ -32,15 +29,6 @@ func TestPrograms(t *testing.T) {
 	}
 	if !slices.Equal(names, benchmarks) {
 		t.Errorf("main.c has %v", names)
-	}
-	doc, err := os.ReadFile("../../docs/internals/benchmarks.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range append([]string{bootRow}, benchmarks...) {
-		if !strings.Contains(string(doc), "| `"+name+"` |") {
-			t.Errorf("docs/internals/benchmarks.md does not explain %s", name)
-		}
 	}
 }
 

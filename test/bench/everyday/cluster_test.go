@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"tandem/internal/base/tier"
+	"tandem/test/bench/results"
 	"tandem/test/lab"
 )
 
@@ -27,21 +28,18 @@ func TestMeasureCluster(t *testing.T) {
 	})
 }
 
-// compare measures each program, and prints their table.
+// compare measures each program, and prints the results.
 func compare(t *testing.T, measure func(*testing.T, *contender, recorder)) {
 	o := options{images: filepath.Join(lab.Must(os.UserCacheDir()), imagesDir)}
-	var all table
+	w := results.New(os.Stdout, Set)
 	for _, c := range o.contenders(lab.Binary(t), os.Getenv("TANDEM_OTHER")) {
 		t.Run(c.name, func(t *testing.T) {
 			if err := c.build(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			t.Setenv("TANDEM", c.program)
-			measure(t, c, all.column(c.name))
+			measure(t, c, column(w, c.name))
 		})
-	}
-	if err := all.print(os.Stdout); err != nil {
-		t.Fatal(err)
 	}
 }
 

@@ -7,14 +7,16 @@ package everyday
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/spf13/pflag"
+
+	"tandem/test/bench/results"
 )
 
 // Set is the value of --set that chooses this benchmark.
@@ -41,7 +43,7 @@ func (o *options) contenders(tandem, other string) []*contender {
 	return all
 }
 
-// Run measures the chosen rows and prints the medians.
+// Run measures the chosen rows and prints their figures.
 func Run(ctx context.Context, args []string, out io.Writer) error {
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -52,7 +54,7 @@ func Run(ctx context.Context, args []string, out io.Writer) error {
 	f.String("set", Set, "what to run")
 	tandem := f.String("tandem", "bin/tandem", "the tandem to measure")
 	other := f.String("other", "", "another tandem to measure beside it, such as the last release")
-	rounds := f.Uint("rounds", 3, "how often each tandem goes through the rows; the table shows medians, and 0 only builds the images")
+	rounds := f.Uint("rounds", 3, "how often each tandem goes through the rows; 0 only builds the images")
 	f.StringSliceVar(&o.groups, "only", groups, "the groups of rows to measure beside the first boot")
 	f.BoolVar(&o.protected, "protected", false, "run a primary and a backup with replicated disks, instead of tandem run")
 	f.BoolVar(&o.rebuild, "rebuild", false, "build the images again; give this when a program is another release than last time")
@@ -71,16 +73,16 @@ func Run(ctx context.Context, args []string, out io.Writer) error {
 			return err
 		}
 	}
-	var t table
+	w := results.New(out, Set)
 	for round := uint(0); round < *rounds && err == nil; round++ {
-		err = measureRound(ctx, all, &t)
+		err = measureRound(ctx, all, w)
 	}
-	return errors.Join(err, t.print(out))
+	return err
 }
 
-func measureRound(ctx context.Context, all []*contender, t *table) error {
+func measureRound(ctx context.Context, all []*contender, w *results.Writer) error {
 	for _, c := range all {
-		if err := c.measure(ctx, t.column(c.name)); err != nil {
+		if err := c.measure(ctx, column(w, c.name)); err != nil {
 			return fmt.Errorf("%s: %w", c.program, err)
 		}
 	}
@@ -91,5 +93,16 @@ func measureRound(ctx context.Context, all []*contender, t *table) error {
 		fmt.Fprintln(os.Stderr, "the native column needs root, so it is left out")
 		return nil
 	}
-	return measureGroup(ctx, chroot(all[0].server.Disk), short, t.column("native"))
+	return measureGroup(ctx, chroot(all[0].server.Disk), short, column(w, "native"))
+}
+
+// recorder takes the figures of one column.
+type recorder func(row string, figures results.Figures)
+
+func column(w *results.Writer, name string) recorder {
+	return func(row string, figures results.Figures) { w.Add(row, name, figures) }
+}
+
+func (note recorder) time(row string, took time.Duration) {
+	note(row, results.Figures{results.Seconds: took.Seconds()})
 }

@@ -6,10 +6,10 @@ package everyday
 
 import (
 	"context"
-	"syscall"
 	"time"
 
 	"tandem/internal/base/tier"
+	"tandem/test/bench/results"
 	"tandem/test/bench/servers"
 	"tandem/test/lab"
 )
@@ -52,18 +52,11 @@ func (s site) measureServers() {
 	s.measureLoad(nginx, protected)
 	s.measureLoad(postgres, protected)
 	s.Must(measureGroup(s.T.Context(), s.guest, short, s.note))
-	for i, c := range s.copies() {
-		guest, beside, err := lab.PSS(c.pid)
+	for i, pid := range s.copies() {
+		guest, beside, err := lab.PSS(pid)
 		s.Must(err)
-		s.note("the guest's memory in the "+roles[i]+", in MiB", float64(guest)/1024)
-		s.note("other memory of the "+roles[i]+", in MiB", float64(beside)/1024)
+		s.note("memory of the "+roles[i], results.Figures{"guest-B": 1024 * float64(guest), "other-B": 1024 * float64(beside)})
 	}
-	for range 2 {
-		to := s.Protected(vmName).Backup.Node
-		s.Ask("a", "migrate", vmName, "--to", to)
-		s.Until("the witness has seen the move", time.Minute, func() bool { return s.Protected(vmName).Primary.Node == to })
-	}
-	s.measureLoad(nginx, "after two moves")
 	s.Ask("a", "ft", "disable", vmName)
 	s.Until("the backup has ended", time.Minute, func() bool { return len(s.copies()) == 1 })
 	for _, l := range []load{nginx, redis, postgres} {
@@ -73,27 +66,20 @@ func (s site) measureServers() {
 
 var roles = []string{lab.AsPrimary, lab.AsBackup}
 
-// replica is the process of a copy.
-type replica struct {
-	host string
-	pid  int
-}
-
-// copies returns those of the VM, in the order of roles.
-func (s site) copies() []replica {
+// copies returns the process IDs of the VM's copies, in the order of roles.
+func (s site) copies() []int {
 	v := s.VM(lab.Witness, vmName)
 	if v.Primary == nil {
 		s.Fatalf("the VM has no primary")
 	}
-	list := []replica{{v.Primary.Node, s.PID(v.Primary.Node, vmName)}}
+	list := []int{s.PID(v.Primary.Node, vmName)}
 	if v.Backup != nil {
-		list = append(list, replica{v.Backup.Node, s.PID(v.Backup.Node, vmName)})
+		list = append(list, s.PID(v.Backup.Node, vmName))
 	}
 	return list
 }
 
-// measureLoad warms a server up, and then notes its rate and the counters for a request three times.
-// Redis and nginx are also measured as a bare pair, in turns.
+// measureLoad warms a server up, and then notes its rate and the CPU time for a request three times.
 func (s site) measureLoad(l load, state string) {
 	name, length := l.row+", "+state, tier.Duration(10*time.Second)
 	epoch := s.VM(lab.Witness, vmName).Epoch
@@ -102,49 +88,25 @@ func (s site) measureLoad(l load, state string) {
 	}
 	for range 3 {
 		s.measureRun(l.row, name, length)
-		if state == protected && l != postgres {
-			s.measureBarePair(l.row, length)
-		}
 	}
 	if s.VM(lab.Witness, vmName).Epoch != epoch {
 		s.T.Errorf("%s: a copy was given up, so these figures do not count: try again on a quiet host", name)
 	}
 }
 
-func (s site) measureBarePair(row string, length time.Duration) {
-	copies := s.copies()
-	s.withoutDaemons(func() { s.measureCopies(copies, row, row+", as a bare pair", length) })
-}
-
 func (s site) measureRun(row, name string, length time.Duration) {
-	s.measureCopies(s.copies(), row, name, length)
-}
-
-func (s site) measureCopies(copies []replica, row, name string, length time.Duration) {
-	before, began := s.count(copies), time.Now()
+	copies := s.copies()
+	var before []time.Duration
+	for _, pid := range copies {
+		before = append(before, lab.CPUTime(pid))
+	}
+	began := time.Now()
 	requests := float64(s.request(row, length))
-	s.note(name+", in requests a second", requests/time.Since(began).Seconds())
-	for i, after := range s.count(copies) {
-		s.note(name+", "+after.name, (after.value-before[i].value)/requests)
+	figures := results.Figures{"req/s": requests / time.Since(began).Seconds()}
+	for i, pid := range copies {
+		figures[roles[i]+"-cpu-sec/req"] = (lab.CPUTime(pid) - before[i]).Seconds() / requests
 	}
-}
-
-// withoutDaemons stops all daemons, and so etcd, for a while. That leaves the same two copies on the same bridges and disks.
-func (s site) withoutDaemons(measure func()) {
-	var pids []int
-	for _, host := range s.Members {
-		pids = append(pids, s.Daemon(host))
-	}
-	signal := func(sig syscall.Signal) {
-		for _, pid := range pids {
-			s.Must(syscall.Kill(pid, sig))
-		}
-	}
-	signal(syscall.SIGSTOP)
-	measure()
-	signal(syscall.SIGCONT)
-	time.Sleep(3 * time.Second) // for an election and new leases
-	s.Protected(vmName)
+	s.note(name, figures)
 }
 
 // request sends requests on new connections.

@@ -20,6 +20,7 @@ import (
 
 	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
+	"tandem/test/bench/results"
 	"tandem/test/bench/servers"
 	"tandem/test/lab"
 )
@@ -97,10 +98,9 @@ func (w twins) measure(l load, connections int, setting string) {
 			i := (round + turn) % len(w.sites)
 			requests, took, cpu := w.burst(i, clients[i])
 			rates[i] = float64(requests) / took.Seconds()
-			w.note(name+", "+twinNames[i]+", in requests a second", rates[i])
-			w.note(name+", "+twinNames[i]+", the primary's CPU, in µs a request", float64(cpu.Microseconds())/float64(requests))
+			w.note(name+", "+twinNames[i], results.Figures{"req/s": rates[i], "primary-cpu-sec/req": cpu.Seconds() / float64(requests)})
 		}
-		w.note(name+", protected in % of unprotected", 100*rates[0]/rates[1])
+		w.note(name, results.Figures{"of-unprotected": rates[0] / rates[1]})
 	}
 }
 

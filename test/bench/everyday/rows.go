@@ -87,7 +87,7 @@ func measureGroup(ctx context.Context, sh shell, group string, note recorder) er
 		note.time(cmp.Or(r.name, r.command), took)
 	}
 	if group == short {
-		note.time("their geometric mean", time.Duration(math.Exp(logs/float64(len(rows[group])))))
+		note.time("geomean of short commands", time.Duration(math.Exp(logs/float64(len(rows[group])))))
 	}
 	return nil
 }

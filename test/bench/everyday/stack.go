@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/internal/image"
+	"tandem/test/bench/results"
 )
 
 //go:embed stack.sh
@@ -43,7 +44,7 @@ func measureStack(ctx context.Context, v *vm, note recorder) error {
 	select {
 	case <-ctx.Done():
 	case <-time.After(checkPeriod):
-		note("five idle containers with checks, in % of a core", 100*float64(v.process.CPUTime()-before)/float64(checkPeriod))
+		note("five idle containers with checks", results.Figures{"cores": float64(v.process.CPUTime()-before) / float64(checkPeriod)})
 	}
 	_, err := v.run(ctx, "check-containers")
 	return err

@@ -12,9 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -22,6 +20,7 @@ import (
 	"tandem/internal/host/term"
 	"tandem/internal/image"
 	"tandem/internal/image/debian"
+	"tandem/test/bench/results"
 )
 
 // Set is the value of --set that chooses this benchmark.
@@ -55,11 +54,11 @@ var rows = []struct {
 	},
 }
 
-// Run measures all rows and prints the medians.
+// Run measures all rows and prints each time.
 func Run(ctx context.Context, args []string, out io.Writer) error {
 	f := pflag.NewFlagSet("bench --set "+Set, pflag.ContinueOnError)
 	f.String("set", Set, "what to run")
-	rounds := f.Uint("rounds", 5, "how often each emulator boots; the table shows medians")
+	rounds := f.Uint("rounds", 5, "how often each emulator boots")
 	tandem := f.String("tandem", "bin/tandem", "the tandem to measure")
 	qemu := f.String("qemu", "qemu-system-x86_64", "the QEMU to measure")
 	if err := f.Parse(args); err != nil {
@@ -69,16 +68,14 @@ func Run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "seconds to GRUB's menu\ttandem\tQEMU\ttandem / QEMU")
+	w := results.New(out, Set)
 	for _, row := range rows {
 		dir, err := os.MkdirTemp("", "tandem-bench-")
 		if err != nil {
 			return err
 		}
-		var t []float64
 		if err = prepare(ctx, dir, row.kind, row.packages, row.script); err == nil {
-			t, err = medians(ctx, dir, max(*rounds, 1),
+			err = measure(ctx, w, row.name, dir, max(*rounds, 1),
 				[]string{program, "run", "--firmware", row.kind, "--memory", "512M", "--network", "none", "--disk", "disk"},
 				append([]string{*qemu, "-M", "q35", "-accel", "tcg", "-cpu", "max", "-m", "512", "-nographic", "-nic", "none",
 					"-drive", "if=virtio,format=raw,file=disk"}, row.qemu...))
@@ -86,9 +83,8 @@ func Run(ctx context.Context, args []string, out io.Writer) error {
 		if err := errors.Join(err, os.RemoveAll(dir)); err != nil {
 			return fmt.Errorf("%s: %w", row.name, err)
 		}
-		fmt.Fprintf(table, "%s\t%.2f\t%.2f\t%.2f\n", row.name, t[0], t[1], t[0]/t[1])
 	}
-	return table.Flush()
+	return nil
 }
 
 // prepare writes a row's firmware and disk into dir.
@@ -120,25 +116,19 @@ func prepare(ctx context.Context, dir, kind string, packages []string, script st
 	return nil
 }
 
-// medians returns each command's median time to the menu, in seconds.
-func medians(ctx context.Context, dir string, rounds uint, commands ...[]string) ([]float64, error) {
-	times := make([][]float64, len(commands))
+// measure prints each emulator's time to the menu in each round.
+func measure(ctx context.Context, w *results.Writer, row, dir string, rounds uint, tandem, qemu []string) error {
 	for range rounds {
-		for i, command := range commands {
+		for i, command := range [][]string{tandem, qemu} {
 			_ = os.Remove(filepath.Join(dir, "disk"+image.VariablesSuffix)) // each boot is the first, as in QEMU
 			t, err := timeToMenu(ctx, dir, command)
 			if err != nil {
-				return nil, err
+				return err
 			}
-			times[i] = append(times[i], t.Seconds())
+			w.Add(row, []string{"tandem", "qemu"}[i], results.Figures{results.Seconds: t.Seconds()})
 		}
 	}
-	var list []float64
-	for _, t := range times {
-		slices.Sort(t)
-		list = append(list, t[len(t)/2])
-	}
-	return list, nil
+	return nil
 }
 
 func timeToMenu(ctx context.Context, dir string, command []string) (time.Duration, error) {

@@ -10,8 +10,8 @@
 // The first is the network of the paper (§4.2); the others go as fast as they can.
 //
 // All of it runs on this machine, in a network namespace of its own, so it must be
-// root. Each round measures each row once, alternately alone and with a backup, and
-// the table shows medians. Pings go to a VM with a backup and to one without by turns.
+// root. Each round measures each row once, alternately alone and with a backup.
+// Pings go to a VM with a backup and to one without by turns.
 // The VM that is alone runs beside a second one that is as busy as a backup would be:
 // contention for processors is not the price of fault tolerance. Each copy keeps to one of
 // them, as on a host of its own.
@@ -29,7 +29,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -39,6 +38,7 @@ import (
 	"tandem/internal/base/child"
 	"tandem/internal/cli/stage"
 	"tandem/internal/image"
+	"tandem/test/bench/results"
 )
 
 type options struct {
@@ -47,7 +47,6 @@ type options struct {
 	seconds  int
 	networks []string
 	modes    []string
-	format   string
 	keep     string
 	beside   bool
 }
@@ -57,17 +56,16 @@ const inside = "TANDEM_NETBENCH"
 // Set is the name of this benchmark.
 const Set = "network"
 
-// Run measures, and prints the table.
+// Run measures, and prints the results.
 func Run(ctx context.Context, args []string, out io.Writer) error {
 	var o options
 	f := pflag.NewFlagSet("bench --set "+Set, pflag.ContinueOnError)
 	f.String("set", Set, "what to run")
 	f.StringVar(&o.tandem, "tandem", "bin/tandem", "the tandem to measure")
-	f.IntVar(&o.rounds, "rounds", 3, "how often each row is measured; the table shows medians")
+	f.IntVar(&o.rounds, "rounds", 3, "how often each row is measured")
 	f.IntVar(&o.seconds, "seconds", 5, "of one measurement; 0 for pings alone")
 	f.StringSliceVar(&o.networks, "networks", []string{gigabit, "tap", "switch"}, "networks to measure")
-	f.StringSliceVar(&o.modes, "modes", []string{alone, paired}, "alone, and with a backup")
-	f.StringVar(&o.format, "format", "text", "text or json")
+	f.StringSliceVar(&o.modes, "modes", []string{alone, paired}, "alone, and pair for a VM with a backup")
 	f.StringVar(&o.keep, "keep", "", "folder for the diagnostics of all processes")
 	f.BoolVar(&o.beside, "beside", true, "let the VM that is alone run beside a second one")
 	if err := f.Parse(args); err != nil {
@@ -91,17 +89,17 @@ func Run(ctx context.Context, args []string, out io.Writer) error {
 	if err := makeNetwork(); err != nil {
 		return err
 	}
-	results := map[row][]float64{}
+	w := results.New(out, Set)
 	for range o.rounds {
 		for _, network := range o.networks {
 			for _, mode := range o.modes {
-				if err := measure(ctx, o, g, network, mode, results); err != nil {
+				if err := measure(ctx, o, g, network, mode, w); err != nil {
 					return fmt.Errorf("%s, %s: %w", network, mode, err)
 				}
 			}
 		}
 	}
-	return print(out, o, results)
+	return nil
 }
 
 // again runs this program once more, in namespaces of its own.
@@ -198,20 +196,11 @@ func command(ctx context.Context, host string, args ...string) *exec.Cmd {
 var recipe = stage.Recipe{Name: "network", Packages: []string{"iperf3"}, Size: 1 << 30,
 	Prepare: `printf '#!/bin/sh\nexec iperf3 -s\n' >/etc/tandem/services/iperf3; chmod +x /etc/tandem/services/iperf3`}
 
-// What is measured.
+// The modes: without a backup, and with one.
 const (
 	alone  = "alone"
-	paired = "with a backup"
-
-	receive  = "receive, Mbit/s"
-	transmit = "transmit, Mbit/s"
-	// What a busy host would allow: by the CPU time of the primary's process.
-	receiveCost  = "receive, Mbit/s of one CPU"
-	transmitCost = "transmit, Mbit/s of one CPU"
-	pingTime     = "ping, µs"
+	paired = "pair"
 )
-
-type row struct{ network, mode, what string }
 
 // The VM that is measured, and the one beside it.
 const (
@@ -226,7 +215,7 @@ type world struct {
 	primary *stage.Copy // of the first VM
 }
 
-func measure(ctx context.Context, o options, g *stage.Guest, network, mode string, results map[row][]float64) error {
+func measure(ctx context.Context, o options, g *stage.Guest, network, mode string, out *results.Writer) error {
 	setup := stage.Options{Tandem: o.tandem, Guest: g, Memory: "512M", VMs: []string{first, second}, Ports: []int{port}, Timeout: 2 * time.Second}
 	if network != "switch" {
 		setup.Bridge = &stage.Bridge{Name: "br0", Addresses: map[string]netip.Prefix{first: netip.MustParsePrefix(guestAddr + "/24"), second: netip.MustParsePrefix(besideAddr + "/24")}}
@@ -246,45 +235,35 @@ func measure(ctx context.Context, o options, g *stage.Guest, network, mode strin
 	if network == gigabit {
 		host = clients[0]
 	}
-	add := func(what string, v float64, err error) error {
-		fmt.Fprintf(os.Stderr, "%s, %s: %s %.1f %v\n", network, mode, what, v, orEmpty(err))
-		results[row{network, mode, what}] = append(results[row{network, mode, what}], v)
-		return err
-	}
 	if network != "switch" && mode == paired {
 		time.Sleep(settle)
 		byTurns, err := pings(ctx, host)
-		for mode, times := range byTurns {
-			fmt.Fprintf(os.Stderr, "%s, %s: %s %.0f\n", network, mode, pingTime, median(times))
-			results[row{network, mode, pingTime}] = append(results[row{network, mode, pingTime}], median(times))
-		}
 		if err != nil {
 			return err
+		}
+		for _, mode := range []string{alone, paired} {
+			if times := slices.Sorted(slices.Values(byTurns[mode])); len(times) > 0 {
+				out.Add(network+" ping", mode, results.Figures{"p50-sec": times[len(times)/2]})
+			}
 		}
 	}
 	if o.seconds == 0 {
 		return nil
 	}
 	for _, dir := range []struct {
-		what, cost string
-		more       []string
-	}{{receive, receiveCost, nil}, {transmit, transmitCost, []string{"-R"}}} {
+		name string
+		more []string
+	}{{"receive", nil}, {"transmit", []string{"-R"}}} {
 		before := w.primary.CPUTime()
 		v, err := w.iperf(ctx, host, mode, dir.more)
 		spent := w.primary.CPUTime() - before
-		if err := add(dir.what, v, err); err != nil {
+		if err != nil {
 			return err
 		}
-		add(dir.cost, v*float64(o.seconds)/spent.Seconds(), nil)
+		// The second figure is what a busy host would allow: the data for a second of the primary's CPU time.
+		out.Add(network+" "+dir.name, mode, results.Figures{"Mbit/s": v, "Mbit/cpu-sec": v * float64(o.seconds) / spent.Seconds()})
 	}
 	return nil
-}
-
-func orEmpty(err error) string {
-	if err == nil {
-		return ""
-	}
-	return err.Error()
 }
 
 // start runs the copies, each on a processor of its own, until the guests answer.
@@ -372,7 +351,7 @@ func iperf(ctx context.Context, host string, args []string) (float64, error) {
 // settle is how long the guests are given to come to rest after their boot.
 const settle = 5 * time.Second
 
-// pings returns round trips in µs, to the pair and to the VM that is alone by turns.
+// pings returns round trips in seconds, to the pair and to the VM that is alone by turns.
 func pings(ctx context.Context, host string) (times map[string][]float64, err error) {
 	times = map[string][]float64{}
 	for turn := 0; turn < 20 && err == nil; turn++ {
@@ -385,7 +364,7 @@ func pings(ctx context.Context, host string) (times map[string][]float64, err er
 	return times, err
 }
 
-// ping returns round trips in µs. With less than 10 ms from one to the next ping would
+// ping returns round trips in seconds. With less than 10 ms from one to the next ping would
 // wait busily, and take a processor from the copies.
 func ping(ctx context.Context, host, addr string) (all []float64, err error) {
 	out, err := command(ctx, host, "ping", "-c", "30", "-i", "0.02", addr).Output()
@@ -396,53 +375,9 @@ func ping(ctx context.Context, host, addr string) (all []float64, err error) {
 		if _, t, ok := strings.Cut(line, "time="); ok {
 			var ms float64
 			if _, err := fmt.Sscan(t, &ms); err == nil {
-				all = append(all, ms*1e3)
+				all = append(all, ms/1e3)
 			}
 		}
 	}
 	return all, nil
-}
-
-func median(v []float64) float64 {
-	if len(v) == 0 {
-		return 0
-	}
-	v = slices.Sorted(slices.Values(v))
-	return v[len(v)/2]
-}
-
-func print(out io.Writer, o options, results map[row][]float64) error {
-	type line struct {
-		Network string             `json:"network"`
-		What    string             `json:"what"`
-		Median  map[string]float64 `json:"median"`
-		Ratio   float64            `json:"ratio,omitempty"`
-		All     map[string][]float64
-	}
-	var lines []line
-	for _, network := range o.networks {
-		for _, what := range []string{receive, receiveCost, transmit, transmitCost, pingTime} {
-			l := line{Network: network, What: what, Median: map[string]float64{}, All: map[string][]float64{}}
-			for _, mode := range []string{alone, paired} {
-				if v := results[row{network, mode, what}]; len(v) > 0 {
-					l.Median[mode], l.All[mode] = median(v), v
-				}
-			}
-			if l.Median[alone] > 0 {
-				l.Ratio = l.Median[paired] / l.Median[alone]
-			}
-			if len(l.Median) > 0 {
-				lines = append(lines, l)
-			}
-		}
-	}
-	if o.format == "json" {
-		return json.NewEncoder(out).Encode(lines)
-	}
-	t := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
-	fmt.Fprintf(t, "network\t\t%s\t%s\tratio\n", alone, paired)
-	for _, l := range lines {
-		fmt.Fprintf(t, "%s\t%s\t%.1f\t%.1f\t%.2f\n", l.Network, l.What, l.Median[alone], l.Median[paired], l.Ratio)
-	}
-	return t.Flush()
 }

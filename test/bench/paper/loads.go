@@ -15,7 +15,7 @@ import (
 	"tandem/internal/cli/stage"
 )
 
-// load is work for a guest, and what the paper says of its like.
+// load is work for a guest.
 type load struct {
 	name   string
 	modes  []string
@@ -24,8 +24,6 @@ type load struct {
 	after  string // and one behind all of them
 	script string // says begin, and end with the pieces of work that were done; empty: nothing is
 	piece  string // or one piece of work, to be done again and again: see turns
-	ratio  string // FT / non-FT speed, the paper's
-	log    string // Mbit/s, the paper's
 }
 
 // in says whether the load is measured in a mode: another binary's pair does them all.
@@ -33,16 +31,13 @@ func (l load) in(mode string) bool {
 	return mode == against || slices.Contains(l.modes, mode)
 }
 
-// loads are the rows, but those of a database have one for each mode with a backup.
+// loads are the rows. The paper's pairs had 0.95 of the speed and a log of 3 Mbit/s when compiling, and 0.5 to 1.5 Mbit/s when idle.
+// Its databases had 0.94 to 0.99 and 12 to 18 Mbit/s, or 0.93 to 0.95 and 3 to 8 Mbit/s when the backup read the disk itself.
 var loads = []load{
-	{name: "idle", modes: []string{readsLog}, warm: "killall -STOP postgres", after: "killall -CONT postgres", log: "0.5–1.5"},
-	{name: "compile", modes: []string{alone, readsLog}, warm: pass, piece: pass, ratio: "0.95", log: "3.0"},
-	{name: "pgbench", modes: modes, warm: readAll + bin + "/pgbench -n -T 5 -c 4 -d postgres\n" + writeBack, tidy: writeBack, script: pgbench, ratio: "0.94–0.99", log: "12–18"},
+	{name: "idle", modes: []string{readsLog}, warm: "killall -STOP postgres", after: "killall -CONT postgres"},
+	{name: "compile", modes: []string{alone, readsLog}, warm: pass, piece: pass},
+	{name: "pgbench", modes: modes, warm: readAll + bin + "/pgbench -n -T 5 -c 4 -d postgres\n" + writeBack, tidy: writeBack, script: pgbench},
 }
-
-// onBackup is what the paper says of a database whose backup reads the disk itself: 1 %
-// and 4 % less speed than with the data in the log.
-var onBackup = load{ratio: "0.93–0.95", log: "3–8"}
 
 func names() (list []string) {
 	for _, l := range loads {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package paper rebuilds the table of the VMware FT paper (§4.1, Table 1) with tandem's
-// figures beside the paper's: what a backup costs the speed of a guest's work, and how
+// Package paper rebuilds the table of the VMware FT paper (§4.1, Table 1) for tandem:
+// what a backup costs the speed of a guest's work, and how
 // much log that work makes.
 //
 //	alone           VM, and a second one beside it that is as busy
@@ -10,8 +10,8 @@
 //
 // The VMs of all modes are booted once and wait; in each round they do the same work one
 // after another, in turns of some seconds, since the speed of a machine that is shared with
-// others changes by a fifth within a minute. The table shows medians over the rounds, and
-// of each round's ratio. A VM that is alone runs beside a second one, so that primary and
+// others changes by a fifth within a minute. So a pair's speed is also given as a ratio
+// to that of the same round without a backup. A VM that is alone runs beside a second one, so that primary and
 // backup, which share the processors here, are not compared with a VM that has them for
 // itself: contention is not the price of fault tolerance. Each copy keeps to a processor of
 // its own, as on a host of its own, and so do these two VMs. The processors of a shared machine
@@ -39,6 +39,7 @@ import (
 	"tandem/internal/cli/stage"
 	"tandem/internal/host/control"
 	"tandem/internal/image"
+	"tandem/test/bench/results"
 )
 
 type options struct {
@@ -53,7 +54,6 @@ type options struct {
 	memory   string
 	modes    []string
 	loads    []string
-	format   string
 	keep     string
 	beside   bool
 	exchange time.Duration
@@ -69,14 +69,13 @@ func (o *options) parse(args []string) error {
 	f.StringVar(&o.against, "against", "", "another tandem, whose pair does the same in the same rounds, with reads=log")
 	f.StringVar(&o.programs, "programs", "test/bench/programs", "folder of the benchmark programs, which the guest compiles")
 	f.StringVar((*string)(&o.arch), "arch", string(image.RISCV64), "the guests' processor: riscv64 or amd64")
-	f.IntVar(&o.rounds, "rounds", 9, "how often each row is measured; the table shows medians")
+	f.IntVar(&o.rounds, "rounds", 9, "how often each row is measured")
 	f.IntVar(&o.seconds, "seconds", 15, "of each load, in each mode and round")
 	f.DurationVar(&o.settle, "settle", 10*time.Second, "what the guests get after their boot, before anything is measured")
 	f.DurationVar(&o.maxLag, "max-lag", defaultLag, "how far a backup may be behind")
 	f.StringVar(&o.memory, "memory", "384M", "of each guest: less than its database needs, so that there are disk reads")
 	f.StringSliceVar(&o.modes, "modes", modes, "modes to run; without alone there are no ratios")
 	f.StringSliceVar(&o.loads, "loads", names(), "loads to run")
-	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.StringVar(&o.keep, "keep", "", "folder for what all processes wrote")
 	f.BoolVar(&o.beside, "beside", true, "let the VM that is alone run beside a second one")
 	f.DurationVar(&o.exchange, "exchange", 50*time.Millisecond, "how long a copy keeps to a processor before it has the other's; 0 for always")
@@ -86,7 +85,7 @@ func (o *options) parse(args []string) error {
 	for _, c := range []struct {
 		flag      string
 		given, of []string
-	}{{"modes", o.modes, modes}, {"loads", o.loads, names()}, {"format", []string{o.format}, []string{"text", "markdown", "json"}}} {
+	}{{"modes", o.modes, modes}, {"loads", o.loads, names()}} {
 		for _, v := range c.given {
 			if !slices.Contains(c.of, v) {
 				return fmt.Errorf("--%s %s: choose from %s", c.flag, v, strings.Join(c.of, ", "))
@@ -121,7 +120,7 @@ func (o *options) loadsIn(mode string) (all []load) {
 	return all
 }
 
-// Run measures, and prints the table.
+// Run measures, and prints the results.
 func Run(ctx context.Context, args []string, out io.Writer) error {
 	var o options
 	if err := o.parse(args); err != nil {
@@ -140,7 +139,26 @@ func Run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	return newReport(o, all).print(out, o.format)
+	report(results.New(out, Set), all)
+	return nil
+}
+
+// report prints the readings. Each pair's speed is compared with that of the unprotected VMs in the same round.
+func report(w *results.Writer, all []reading) {
+	for _, r := range all {
+		figures := results.Figures{"primary-cores": r.Primary}
+		if r.Speed > 0 {
+			figures["pieces/s"] = r.each()
+		}
+		if r.Mode != alone {
+			figures["backup-cores"], figures["log-bit/s"], figures["wire-bit/s"] = r.Backup, r.Log, r.Wire
+			i := slices.IndexFunc(all, func(a reading) bool { return a.Mode == alone && a.Load == r.Load && a.Round == r.Round })
+			if i >= 0 {
+				figures["of-alone"] = r.each() / all[i].each()
+			}
+		}
+		w.Add(r.Load, r.Mode, figures)
+	}
 }
 
 // Modes of a run.
@@ -155,17 +173,17 @@ var modes = []string{alone, readsLog, readsBackup}
 
 // reading is one load in one mode, once. Rates are per second of the host's clock.
 type reading struct {
-	Round   int     `json:"round"`
-	Load    string  `json:"load"`
-	Mode    string  `json:"mode"`
-	Speed   float64 `json:"speed,omitempty"`        // pieces of work in a second
-	Beside  float64 `json:"beside_speed,omitempty"` // of the VM beside the one that is alone
-	Log     float64 `json:"log_bits"`               // entries and the messages they travel in, a second
-	Wire    float64 `json:"wire_bits"`              // of the channel's TCP connection: with TLS, without TCP's headers
-	Primary float64 `json:"primary_cpu"`            // of one CPU
-	Backup  float64 `json:"backup_cpu"`
-	Lag     float64 `json:"lag_seconds"`  // execution lag at the end
-	Waited  float64 `json:"wait_seconds"` // that the primary waited for its backup, or was slowed for it
+	Round   int
+	Load    string
+	Mode    string
+	Speed   float64 // pieces of work in a second
+	Beside  float64 // of the VM beside the one that is alone
+	Log     float64 // entries and the messages they travel in, a second
+	Wire    float64 // of the channel's TCP connection: with TLS, without TCP's headers
+	Primary float64 // of one CPU
+	Backup  float64
+	Lag     float64 // execution lag at the end
+	Waited  float64 // that the primary waited for its backup, or was slowed for it
 }
 
 // each is the speed of a VM, on average if there are two.

@@ -55,11 +55,7 @@ func (o *options) turns(ctx context.Context, l load, worlds []*world) (all []rea
 			all = append(all, r)
 		}
 		if (round+1)%o.seconds == 0 {
-			fmt.Fprintf(os.Stderr, "%d of %d turns", round+1, n)
-			for _, row := range newReport(*o, all).Rows {
-				fmt.Fprintf(os.Stderr, "; %s, FT / non-FT %.3f", row.Name, row.Ratio)
-			}
-			fmt.Fprintln(os.Stderr)
+			fmt.Fprintf(os.Stderr, "%s: %d of %d turns\n", l.name, round+1, n)
 		}
 	}
 	for _, w := range worlds {

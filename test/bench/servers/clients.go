@@ -21,7 +21,7 @@ import (
 
 const defaultConnections = 20
 
-// A client is a load generator that is built into the benchmark. Unlike the others, it supports --same-rate.
+// A client is a load generator that is built into the benchmark.
 type client struct {
 	port string
 	// open prepares the connection with a number, and returns a function that makes one request on it.
@@ -36,7 +36,7 @@ func (c client) run(ctx context.Context, t target, length time.Duration) (result
 	if err != nil {
 		return result{}, err
 	}
-	return timeRequests(ctx, t, length, requests)
+	return timeRequests(ctx, length, requests)
 }
 
 // connect opens connections that end with ctx, and returns a function for a request on each.
@@ -56,15 +56,13 @@ func (c client) connect(ctx context.Context, t target) ([]func() error, error) {
 }
 
 // timeRequests repeats each of the requests in a goroutine of its own.
-func timeRequests(ctx context.Context, t target, length time.Duration, requests []func() error) (result, error) {
-	t.rendezvous.wait(wholeLoad)
+func timeRequests(ctx context.Context, length time.Duration, requests []func() error) (result, error) {
 	latencies, errs := make([][]time.Duration, len(requests)), make([]error, len(requests))
 	var wg sync.WaitGroup
 	start := time.Now()
 	for i, request := range requests {
 		wg.Go(func() {
-			defer t.rendezvous.end()
-			latencies[i], errs[i] = repeat(request, func() bool { return time.Since(start) < length && t.rendezvous.wait(i) })
+			latencies[i], errs[i] = repeat(request, start.Add(length))
 		})
 	}
 	wg.Wait()
@@ -79,8 +77,8 @@ func timeRequests(ctx context.Context, t target, length time.Duration, requests 
 }
 
 // repeat makes at least one request, and returns the latency of each.
-func repeat(request func() error, again func() bool) (latencies []time.Duration, err error) {
-	for more := true; more; more = again() {
+func repeat(request func() error, end time.Time) (latencies []time.Duration, err error) {
+	for more := true; more; more = time.Now().Before(end) {
 		start := time.Now()
 		if err := request(); err != nil {
 			return nil, err
@@ -179,7 +177,7 @@ func Connect(ctx context.Context, row, host string, connections int) (Burst, err
 	t := target{host: host, connections: cmp.Or(connections, defaultConnections)}
 	requests, err := c.connect(ctx, t)
 	return func(length time.Duration) (int, error) {
-		r, err := timeRequests(ctx, t, length, requests)
+		r, err := timeRequests(ctx, length, requests)
 		return r.requests, err
 	}, err
 }

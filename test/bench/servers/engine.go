@@ -15,15 +15,13 @@ const (
 	native = "native"
 	tandem = "tandem"
 	pair   = "pair"
-	trio   = "trio"  // a primary with two backups
-	twins  = "twins" // two unprotected guests that work at once
 	qemu   = "qemu"
 	// checkpoints is a pair whose backup gets checkpoints, as on KVM. The JIT stands in for the processors.
 	checkpoints = "checkpoints"
 )
 
 var (
-	engineChoices  = []string{native, tandem, twins, pair, trio, checkpoints, qemu}
+	engineChoices  = []string{native, tandem, pair, checkpoints, qemu}
 	defaultEngines = []string{native, tandem, pair, qemu}
 )
 
@@ -31,7 +29,6 @@ var (
 const (
 	against     = "against"
 	againstPair = "against-pair"
-	againstTrio = "against-trio"
 )
 
 // An engine runs one server at a time.
@@ -68,17 +65,14 @@ type columnSpec struct {
 	program string
 }
 
-// columns returns the chosen columns in the order of the tables.
+// columns returns the chosen columns in the order of the results.
 func (o *options) columns() []columnSpec {
 	return slices.DeleteFunc([]columnSpec{
 		{native, native, "chroot"},
 		{tandem, tandem, o.tandem},
 		{against, tandem, o.against},
-		{twins, twins, o.tandem},
 		{pair, pair, o.tandem},
 		{againstPair, pair, o.against},
-		{trio, trio, o.tandem},
-		{againstTrio, trio, o.against},
 		{checkpoints, checkpoints, o.tandem},
 		{qemu, qemu, o.qemu},
 	}, func(c columnSpec) bool { return c.program == "" || !slices.Contains(o.engines, c.kind) })

@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/cli/stage"
+	"tandem/test/bench/results"
 )
 
 const (
@@ -24,9 +24,8 @@ const (
 // lab has the running engines.
 type lab struct {
 	*options
-	root       chroot
-	engines    []*column
-	rendezvous *rendezvous // of the step that the engines are doing together, with --same-rate
+	root    chroot
+	engines []*column
 }
 
 // column is an engine and its progress. One that has failed takes no further part.
@@ -56,19 +55,9 @@ func newLab(ctx context.Context, o *options, g *stage.Guest) (*lab, error) {
 		case native:
 			e = &nativeEngine{root: root, dir: dir}
 		case tandem:
-			if o.apart { // a primary without a backup has the same disk as the others
-				e, err = bootProtected(ctx, g, c, addr, 0, true)
-			} else {
-				e, err = bootTandem(ctx, g, c, addr, dir)
-			}
-		case twins:
-			e, err = bootTwins(ctx, g, c, addr, address(100+i), dir)
-		case pair:
-			e, err = bootProtected(ctx, g, c, addr, 1, o.apart)
-		case trio:
-			e, err = bootProtected(ctx, g, c, addr, 2, o.apart)
-		case checkpoints:
-			e, err = bootProtected(ctx, g, c, addr, 1, false)
+			e, err = bootTandem(ctx, g, c, addr, dir)
+		case pair, checkpoints:
+			e, err = bootProtected(ctx, g, c, addr)
 		case qemu:
 			e, err = bootQEMU(ctx, g, c, addr, dir)
 		}
@@ -77,12 +66,6 @@ func newLab(ctx context.Context, o *options, g *stage.Guest) (*lab, error) {
 			return nil, fmt.Errorf("%s: %w", c.name, err)
 		}
 		l.engines = append(l.engines, &column{engine: e, name: c.name})
-	}
-	if o.apart {
-		if err := l.pinGuests(); err != nil {
-			l.close()
-			return nil, fmt.Errorf("--apart: %w", err)
-		}
 	}
 	return l, syncDirectory(dir)
 }
@@ -111,8 +94,8 @@ func (l *lab) failures() (err error) {
 	return err
 }
 
-// measure runs all chosen loads and adds their samples to the report.
-func (l *lab) measure(ctx context.Context, r *report) {
+// measure runs all chosen loads and prints their samples.
+func (l *lab) measure(ctx context.Context, w *results.Writer) {
 	for _, s := range servers {
 		loads := l.loadsOf(s)
 		if len(loads) == 0 || ctx.Err() != nil {
@@ -121,33 +104,21 @@ func (l *lab) measure(ctx context.Context, r *report) {
 		fmt.Fprintln(os.Stderr, "starting", s.name)
 		l.together(ctx, "start "+s.name, func(c *column) error { return l.startServer(ctx, c, s) })
 		for _, load := range loads {
-			l.measureLoad(ctx, load, r)
+			l.measureLoad(ctx, load, w)
 		}
 		l.together(ctx, "stop "+s.name, (*column).stopServer)
 	}
 }
 
-func (l *lab) measureLoad(ctx context.Context, load load, r *report) {
-	all := l.inTurn
-	if l.apart {
-		all = l.together
-	}
-	var mu sync.Mutex // of the report
-	all(ctx, load.name+", warm-up", func(c *column) error { return l.warm(c, load) })
+func (l *lab) measureLoad(ctx context.Context, load load, w *results.Writer) {
+	l.inTurn(ctx, load.name+", warm-up", func(c *column) error { return l.warm(c, load) })
 	for round := range l.rounds {
 		step := fmt.Sprintf("%s, round %d/%d", load.name, round+1, l.rounds)
-		if !l.apart {
-			l.together(ctx, step, (*column).awaitIdle)
-		} else if round > 0 {
-			l.swapSecondBackup(ctx, step, load)
-		}
-		all(ctx, step, func(c *column) error {
+		l.together(ctx, step, (*column).awaitIdle)
+		l.inTurn(ctx, step, func(c *column) error {
 			s, err := l.takeSample(c, load)
 			if err == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				fmt.Fprintf(os.Stderr, "%s, %s: %.0f requests/s\n", step, c.name, s.Rate)
-				r.add(load.name, c.name, s)
+				w.Add(load.name, c.name, s)
 			}
 			return err
 		})
@@ -174,33 +145,6 @@ func (c *column) awaitIdle() error {
 	return err
 }
 
-// swapSecondBackup makes the pair a trio and the trio a pair. Two VMs that are started alike differ by more
-// than a second backup costs, and this cancels their difference over two rounds. Both get new stand-ins, because
-// a clone slows the next seconds down.
-func (l *lab) swapSecondBackup(ctx context.Context, step string, load load) {
-	two, three := l.working(pair), l.working(trio)
-	if two == nil || three == nil {
-		return
-	}
-	three.try(ctx, step, func(c *column) error { return c.engine.(*protectedVM).replaceStandIns(ctx, 1) })
-	two.try(ctx, step, func(c *column) error { return c.engine.(*protectedVM).replaceStandIns(ctx, 2) })
-	two.name, three.name = trio, pair
-	l.together(ctx, step, func(c *column) error {
-		_, err := l.untilAnswered(c, load, time.Second)
-		return err
-	})
-}
-
-// working returns a column, or nil if it was not chosen or has failed.
-func (l *lab) working(name string) *column {
-	for _, c := range l.engines {
-		if c.name == name && c.err == nil {
-			return c
-		}
-	}
-	return nil
-}
-
 // inTurn does a step for one column after the other.
 func (l *lab) inTurn(ctx context.Context, step string, do func(*column) error) {
 	for _, c := range l.engines {
@@ -210,16 +154,9 @@ func (l *lab) inTurn(ctx context.Context, step string, do func(*column) error) {
 
 // together does a step for all columns at once.
 func (l *lab) together(ctx context.Context, step string, do func(*column) error) {
-	working := slices.DeleteFunc(slices.Clone(l.engines), func(c *column) bool { return c.err != nil })
-	if l.sameRate {
-		l.rendezvous = newRendezvous(len(working))
-	}
 	var wg sync.WaitGroup
-	for _, c := range working {
-		wg.Go(func() {
-			defer l.rendezvous.end()
-			c.try(ctx, step, do)
-		})
+	for _, c := range l.engines {
+		wg.Go(func() { c.try(ctx, step, do) })
 	}
 	wg.Wait()
 }
@@ -231,7 +168,7 @@ func (c *column) try(ctx context.Context, step string, do func(*column) error) {
 	}
 	if err := do(c); err != nil && ctx.Err() == nil {
 		c.err = fmt.Errorf("%s, %s: %w", step, c.name, err)
-		fmt.Fprintf(os.Stderr, "%s, %s: failed; the reason follows the tables\n", step, c.name)
+		fmt.Fprintf(os.Stderr, "%s, %s: failed; the reason follows the results\n", step, c.name)
 		c.close()
 	}
 }
@@ -251,10 +188,7 @@ func (l *lab) startServer(ctx context.Context, c *column, s server) error {
 	defer cancel()
 	var refusal error
 	for {
-		var err error
-		for _, host := range c.hosts() {
-			err = errors.Join(err, s.ready(ctx, target{root: l.root, host: host}))
-		}
+		err := s.ready(ctx, target{root: l.root, host: c.host()})
 		if err == nil {
 			return nil
 		}
@@ -295,8 +229,7 @@ func (l *lab) warm(c *column, load load) error {
 	return err
 }
 
-// untilAnswered runs a load that is not measured. A server that is cold, or whose VM has just been cloned, may
-// need a longer try to answer at all.
+// untilAnswered runs a load that is not measured. A server that is cold may need a longer try to answer at all.
 func (l *lab) untilAnswered(c *column, load load, length time.Duration) (r result, err error) {
 	for _, factor := range []time.Duration{1, 4, 16} {
 		if r, err = l.generate(c, load, factor*length); !errors.Is(err, errNoRequests) {
@@ -309,50 +242,37 @@ func (l *lab) untilAnswered(c *column, load load, length time.Duration) (r resul
 func (l *lab) generate(c *column, load load, length time.Duration) (result, error) {
 	ctx, cancel := c.within(length + stepTimeout)
 	defer cancel()
-	run := load.run
-	if l.sameRate {
-		run = load.builtIn.run
-	}
-	hosts := c.hosts()
-	results, errs := make([]result, len(hosts)), make([]error, len(hosts))
-	var wg sync.WaitGroup
-	for i, host := range hosts {
-		wg.Go(func() {
-			results[i], errs[i] = run(ctx, target{l.root, host, c.rate, l.connections, l.rendezvous}, length)
-		})
-	}
-	wg.Wait()
-	c.rate = results[0].rate
-	return results[0], errors.Join(errs...)
+	r, err := load.run(ctx, target{l.root, c.host(), c.rate, l.connections}, length)
+	c.rate = r.rate
+	return r, err
 }
 
 // takeSample runs a load between two readings of the engine's counters. The host's counters
 // are read on the inside, so that they leave out the work of asking the guest for its own.
-func (l *lab) takeSample(c *column, load load) (sample, error) {
+func (l *lab) takeSample(c *column, load load) (results.Figures, error) {
 	ctx, cancel := c.within(seconds(l.seconds) + 2*stepTimeout)
 	defer cancel()
 	firstInterrupts, err := c.interrupts(ctx)
 	if err != nil {
-		return sample{}, err
+		return nil, err
 	}
-	l.rendezvous.wait(wholeLoad)
 	before, err := c.usage()
 	if err != nil {
-		return sample{}, err
+		return nil, err
 	}
 	start := time.Now()
 	r, err := l.generate(c, load, seconds(l.seconds))
 	if err != nil {
-		return sample{}, err
+		return nil, err
 	}
 	elapsed := time.Since(start)
 	after, err := c.usage()
 	if err != nil {
-		return sample{}, err
+		return nil, err
 	}
 	lastInterrupts, err := c.interrupts(ctx)
 	if err != nil {
-		return sample{}, err
+		return nil, err
 	}
 	return newSample(r, elapsed, before, after, lastInterrupts-firstInterrupts), nil
 }

@@ -27,12 +27,10 @@ type server struct {
 	loads []load
 }
 
-// A load is one row of the tables.
+// A load is one row of the results.
 type load struct {
 	name string
 	run  generator
-	// builtIn makes the same requests, and replaces run with --same-rate. Not every load has one.
-	builtIn *client
 }
 
 // A generator runs a load for about the given time.
@@ -45,7 +43,6 @@ type target struct {
 	rate float64 // requests per second in the previous run of this load, or 0
 	// connections is how many requests are outstanding at once in the loads that are not of SQL databases.
 	connections int
-	rendezvous  *rendezvous // nil without --same-rate
 }
 
 // result is what a load generator reports.
@@ -74,33 +71,33 @@ const (
 var servers = []server{
 	// redis-benchmark uses this one key, unless it is told to replace the placeholder.
 	{"redis", succeeds("redis-cli", "-e", "-h", "HOST", "SET", "key:__rand_int__", "xxx"), []load{
-		{"redis-set", redisBenchmark("set"), redisSetClient},
-		{"redis-get", alone(redisBenchmark("get")), nil},
+		{"redis-set", redisBenchmark("set")},
+		{"redis-get", alone(redisBenchmark("get"))},
 	}},
 	{"nginx", answersHTTP(nginxURL), []load{
-		{"nginx", wrk(nginxURL), nginxClient},
+		{"nginx", wrk(nginxURL)},
 	}},
 	{"postgresql", succeeds("psql", "-h", "HOST", "-U", "postgres", "-c", "CREATE EXTENSION IF NOT EXISTS pg_prewarm;"+
 		"SELECT pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')"), []load{
-		{"pg-select", pgbench("--select-only", "--client=4"), nil},
-		{"pg-connect", pgbench("--select-only", "--client=1", "--connect"), nil},
-		{"pg-tpcb", pgbench("--client=4"), nil}, // last, because it leaves dirty pages to be written
+		{"pg-select", pgbench("--select-only", "--client=4")},
+		{"pg-connect", pgbench("--select-only", "--client=1", "--connect")},
+		{"pg-tpcb", pgbench("--client=4")}, // last, because it leaves dirty pages to be written
 	}},
 	{"mariadb", succeeds("mariadb", "--no-defaults", "--skip-ssl", "-h", "HOST", "-u", "sbtest", "-e",
 		"SELECT SUM(LENGTH(c)) FROM sbtest.sbtest1"), []load{
-		{"mariadb", sysbench("oltp_read_only", 4), nil},
+		{"mariadb", sysbench("oltp_read_only", 4)},
 	}},
 	{"mosquitto", listens(mqttPort), []load{
-		{"mqtt", mosquittoClient.run, mosquittoClient},
+		{"mqtt", mosquittoClient.run},
 	}},
 	{"bind", listens(dnsPort), []load{
-		{"bind", dnsperf, nil},
+		{"bind", dnsperf},
 	}},
 	{"etcd", answersHTTP("http://HOST:" + etcdPort + "/health"), []load{
-		{"etcd-put", etcdPuts, nil},
+		{"etcd-put", etcdPuts},
 	}},
 	{"tomcat", answersHTTP(tomcatURL), []load{
-		{java, wrk(tomcatURL), nil},
+		{java, wrk(tomcatURL)},
 	}},
 }
 
@@ -263,7 +260,7 @@ func etcdPuts(ctx context.Context, t target, length time.Duration) (result, erro
 		_, err := c.Put(ctx, "key", "value")
 		return err
 	}
-	return timeRequests(ctx, t, length, slices.Repeat([]func() error{put}, t.connections))
+	return timeRequests(ctx, length, slices.Repeat([]func() error{put}, t.connections))
 }
 
 func wholeSeconds(d time.Duration) string { return strconv.Itoa(int(d.Seconds())) }

@@ -9,8 +9,9 @@
 //
 // All guests boot once and stay up. One server at a time is started on every engine and
 // warmed up, and then the engines take turns under each of its loads, so that a slow
-// minute of the host affects them all. With --apart they work at once instead: see pinGuests.
+// minute of the host affects them all.
 // A request that fails is an error, not a result.
+// The guests stay up because booting and warming up a server takes far longer than measuring it.
 //
 // Everything runs in namespaces of its own, without a route out, so the caller must be root.
 package servers
@@ -28,6 +29,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"tandem/test/bench/results"
 )
 
 // Set is the value of --set that chooses this benchmark.
@@ -41,13 +44,11 @@ type options struct {
 	connections             int
 	only, engines           []string
 	tandem, against, qemu   string
-	format                  string
-	apart, sameRate         bool
 }
 
-// Run runs the benchmark and prints its tables, also those of a run that failed halfway.
+// Run runs the benchmark and prints each result at once.
 // It starts this program again with the same arguments, inside the namespaces.
-func Run(ctx context.Context, args []string, out io.Writer, cpuModel string) error {
+func Run(ctx context.Context, args []string, out io.Writer) error {
 	o, err := parse(args)
 	if err != nil {
 		return err
@@ -67,12 +68,14 @@ func Run(ctx context.Context, args []string, out io.Writer, cpuModel string) err
 		return err
 	}
 	defer l.close()
-	r := newReport(ctx, o, cpuModel)
-	l.measure(ctx, r)
-	if ctx.Err() != nil {
-		return errors.Join(r.print(out, o.format), errors.New("interrupted: the tables have what was measured before"))
+	w := results.New(out, Set)
+	if slices.Contains(o.engines, qemu) {
+		said, _ := exec.CommandContext(ctx, o.qemu, "--version").Output() // the results count without it
+		version, _, _ := strings.Cut(string(said), "\n")
+		w.Config("qemu", version)
 	}
-	return errors.Join(r.print(out, o.format), l.failures())
+	l.measure(ctx, w)
+	return errors.Join(context.Cause(ctx), l.failures())
 }
 
 func parse(args []string) (*options, error) {
@@ -81,16 +84,13 @@ func parse(args []string) (*options, error) {
 	f.SortFlags = false
 	f.String("set", Set, "what to run")
 	f.StringSliceVar(&o.only, "only", nil, "rows or servers to measure, of "+strings.Join(rowChoices(), ",")+"; default all")
-	f.StringSliceVar(&o.engines, "engines", defaultEngines, "engines to measure; "+twins+" is two unprotected VMs at once, "+trio+" is a VM with two backups, and "+checkpoints+" one that is protected as on KVM")
-	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load; the tables show medians")
+	f.StringSliceVar(&o.engines, "engines", defaultEngines, "engines to measure; "+checkpoints+" is a pair that is protected as on KVM")
+	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load")
 	f.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
 	f.IntVar(&o.warmUp, "warm-up", 10, "seconds of each load before its first round; Java repeats this until it has served enough requests")
 	f.IntVar(&o.connections, "connections", defaultConnections, "connections of the rows redis-set, nginx, mqtt and java, and outstanding requests of bind and etcd-put")
-	f.BoolVar(&o.apart, "apart", false, "compare CPU times as if backups were on other hosts: they only acknowledge the log, and all guests work at once on the first CPU")
-	f.BoolVar(&o.sameRate, "same-rate", false, "with --apart, send the same requests to all guests at the same time; this measures only redis-set, nginx and mqtt")
-	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.StringVar(&o.tandem, "tandem", "bin/tandem", "the tandem to measure")
-	f.StringVar(&o.against, "against", "", "another tandem, which gets its own columns beside tandem, pair and trio")
+	f.StringVar(&o.against, "against", "", "another tandem, which gets its own columns beside tandem and pair")
 	f.StringVar(&o.qemu, "qemu", "qemu-system-x86_64", "the QEMU to measure")
 	if err := f.Parse(args); err != nil {
 		return nil, err
@@ -102,22 +102,13 @@ func parse(args []string) (*options, error) {
 		return nil, errors.New("--rounds, --seconds and --warm-up must be at least 1")
 	case o.connections < 1 || o.connections > maxConnections:
 		return nil, fmt.Errorf("--connections %d: choose 1 to %d", o.connections, maxConnections)
-	case !slices.Contains([]string{"text", "markdown", "json"}, o.format):
-		return nil, fmt.Errorf("--format %s: choose text, markdown or json", o.format)
-	case o.sameRate && !o.apart:
-		return nil, errors.New("--same-rate needs --apart, under which the guests work at once")
-	case o.apart && slices.Contains(o.engines, twins):
-		return nil, errors.New("--apart already keeps the backups off the guests' CPU: leave twins out of --engines")
 	case len(o.engines) == 0:
 		return nil, errors.New("--engines: give at least one")
 	case o.against != "" && !slices.ContainsFunc(o.engines, func(e string) bool { return e != native && e != qemu }):
-		return nil, errors.New("--against needs tandem, pair or trio in --engines")
+		return nil, errors.New("--against needs tandem or pair in --engines")
 	}
 	if err := checkChoices("--only", o.only, rowChoices()); err != nil {
 		return nil, err
-	}
-	if !slices.ContainsFunc(servers, func(s server) bool { return len(o.loadsOf(s)) > 0 }) {
-		return nil, errors.New("--same-rate cannot run these rows: choose redis-set, nginx or mqtt with --only")
 	}
 	return o, checkChoices("--engines", o.engines, engineChoices)
 }
@@ -154,8 +145,7 @@ func (o *options) checkHost() error {
 // loadsOf returns the chosen loads of a server.
 func (o *options) loadsOf(s server) []load {
 	return slices.DeleteFunc(slices.Clone(s.loads), func(l load) bool {
-		chosen := len(o.only) == 0 || slices.Contains(o.only, s.name) || slices.Contains(o.only, l.name)
-		return !chosen || o.sameRate && l.builtIn == nil
+		return len(o.only) > 0 && !slices.Contains(o.only, s.name) && !slices.Contains(o.only, l.name)
 	})
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The flags choose rows and columns, in the order of the tables.
+// The flags choose rows and columns, in the order of the results.
 func TestChoices(t *testing.T) {
 	o, err := parse(strings.Fields("--set servers --only pg-tpcb,redis --engines pair,native --against old"))
 	if err != nil {
@@ -30,15 +30,12 @@ func TestChoices(t *testing.T) {
 // Bad flags are refused with the remedy.
 func TestBadFlags(t *testing.T) {
 	for args, want := range map[string]string{
-		"--only apache":                      "choose from redis,redis-set",
-		"--engines kvm":                      "choose from native,tandem,twins,pair,trio,checkpoints,qemu",
-		"--engines=":                         "at least one",
-		"--seconds 0":                        "at least 1",
-		"--format csv":                       "text, markdown or json",
-		"--same-rate":                        "needs --apart",
-		"--apart --same-rate --only mariadb": "choose redis-set, nginx or mqtt",
-		"nginx":                              "--only",
-		"--engines native --against old":     "needs tandem, pair or trio",
+		"--only apache":                  "choose from redis,redis-set",
+		"--engines kvm":                  "choose from native,tandem,pair,checkpoints,qemu",
+		"--engines=":                     "at least one",
+		"--seconds 0":                    "at least 1",
+		"nginx":                          "--only",
+		"--engines native --against old": "needs tandem or pair",
 	} {
 		if _, err := parse(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", args, err, want)
