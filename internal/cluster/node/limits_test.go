@@ -64,6 +64,35 @@ func TestLargeSettings(t *testing.T) {
 	})
 }
 
+// A server is refused if its failure domain or its labels are too large, whether it creates a cluster or joins one.
+func TestLargeServerSettings(t *testing.T) {
+	n, err := New(local.Options{State: t.TempDir(), Run: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	token := client.JoinToken{Join: []string{"127.0.0.1:1"}, Secret: "secret", Fingerprint: strings.Repeat("0", 64)}.String()
+	longest := strings.Repeat("x", vmspec.MaxName)
+	for _, c := range []struct {
+		what, domain string
+		labels       []string
+		limit        int
+	}{
+		{"a long domain", longest + "x", nil, vmspec.MaxName},
+		{"a long label", "", []string{"ssd", longest + "x"}, vmspec.MaxName},
+		{"many labels", "", slices.Repeat([]string{"ssd"}, vmspec.MaxValues+1), vmspec.MaxValues},
+		{"many long labels", "", slices.Repeat([]string{longest}, vmspec.MaxValues), vmspec.MaxList},
+	} {
+		_, err := n.member.Init(t.Context(), client.InitRequest{Name: "a", Address: "127.0.0.1", Domain: c.domain, Labels: c.labels})
+		wantRefusal(t, "init with "+c.what, err, c.limit)
+		err = n.member.Join(t.Context(), client.JoinRequest{Token: token, Name: "a", Address: "127.0.0.1", Domain: c.domain, Labels: c.labels})
+		wantRefusal(t, "join with "+c.what, err, c.limit)
+	}
+	largest := local.Settings{Name: "a", Address: "127.0.0.1", Port: 1, Domain: longest, Labels: append(slices.Repeat([]string{"ssd"}, vmspec.MaxValues-1), longest)}
+	if err := largest.Check(); err != nil {
+		t.Error("settings at the limits are refused:", err)
+	}
+}
+
 // Clients that only keep their connections open lock nobody out of a daemon's listeners: their oldest connection is closed.
 func TestIdleClientsGiveWay(t *testing.T) {
 	dir, err := os.MkdirTemp("", "tdm")
