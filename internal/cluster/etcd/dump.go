@@ -80,7 +80,7 @@ func (d *Dump) Snapshot() (*registry.Snapshot, error) {
 	for at, r := range d.Records {
 		kvs[r.Key] = &mvccpb.KeyValue{Key: []byte(r.Key), Value: r.Value, ModRevision: int64(at + 1)}
 	}
-	s, err := decode(kvs, d.Revision)
+	s, err := new(decoder).decode(kvs, d.Revision)
 	if err == nil {
 		s.Dumped = true
 	}

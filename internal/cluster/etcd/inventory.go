@@ -4,6 +4,7 @@ package etcd
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -25,9 +26,11 @@ func (c *Client) Inventories(ctx context.Context) (map[string]registry.Inventory
 	}
 	all := map[string]registry.Inventory{}
 	for _, kv := range ranged(resp, 0).Kvs {
-		if err := decodeInto(all, strings.TrimPrefix(string(kv.Key), inventoriesKey), kv.Value); err != nil {
+		var has registry.Inventory
+		if err := json.Unmarshal(kv.Value, &has); err != nil {
 			return nil, fmt.Errorf("etcd: record %s is damaged: %w", kv.Key, err)
 		}
+		all[strings.TrimPrefix(string(kv.Key), inventoriesKey)] = has
 	}
 	return all, nil
 }

@@ -34,15 +34,15 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 	}
 	v := &c.view
 	v.mu.Lock()
-	kvs, revision := maps.Clone(v.kvs), v.revision
+	shared, err := v.snapshot()
+	revision := v.revision
 	v.mu.Unlock()
-	s, err := decode(kvs, revision)
-	if err == nil {
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		v.refresh(s)
+	if err != nil {
+		return nil, err
 	}
-	return s, err
+	s := shared.DeepClone()
+	s.Revision = revision
+	return s, nil
 }
 
 // read returns the cluster's identity and the records under some prefixes, by key.
@@ -71,109 +71,130 @@ func isUnder(key string, prefixes []string) bool {
 	return ours && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
-func decode(kvs map[string]*mvccpb.KeyValue, revision int64) (*registry.Snapshot, error) {
+// decoder turns stored records into snapshots. Its snapshots share the records that have not changed, which it decodes only once.
+type decoder struct {
+	last, next map[*mvccpb.KeyValue]any // the records of the last snapshot, and of the one that is being made
+	vms        int                      // in the last snapshot
+}
+
+func (d *decoder) decode(kvs map[string]*mvccpb.KeyValue, revision int64) (*registry.Snapshot, error) {
 	s := &registry.Snapshot{Revision: revision, Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{},
-		States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{}, Tokens: map[string]client.APIToken{}, Mods: map[string]int64{}, Stored: map[string][]byte{},
+		States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{}, Tokens: map[string]client.APIToken{},
+		Mods: make(map[string]int64, len(kvs)), Stored: make(map[string][]byte, len(kvs)),
 		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{}, Archives: map[string]registry.Archive{}, FenceDevices: map[string]registry.FenceDevice{},
 		Beside: registry.Beside{Fillings: map[string]registry.Filling{}, Schedules: map[string]registry.Schedule{}, Templates: map[string]registry.Template{},
 			Verifications: map[string]registry.Verification{}, Forks: map[string]registry.Forks{}, ArchiveChecks: map[string]registry.ArchiveCheck{}, Proofs: map[string]registry.Proof{},
 			CheckSecrets: map[string]registry.CheckSecrets{}, AddressAgents: map[string]registry.AddressAgents{}}}
+	s.VMs = slices.Grow(s.VMs, d.vms)
+	d.next = make(map[*mvccpb.KeyValue]any, len(kvs))
 	_ = json.Unmarshal(kvs[identityKey].GetValue(), &s.Identity)
 	s.Failing = failingTargets(kvs[notificationsKey].GetValue())
 	for _, key := range slices.Sorted(maps.Keys(kvs)) {
 		if !isUnder(key, prefixes) {
 			continue
 		}
-		if err := take(s, kvs[key]); err != nil {
+		if err := d.take(s, kvs[key]); err != nil {
 			return nil, fmt.Errorf("etcd: record %s is damaged: %w", key, err)
 		}
 	}
 	if err := addProgress(s); err != nil {
 		return nil, err
 	}
+	d.last, d.vms = d.next, len(s.VMs)
 	return s, nil
 }
 
-func take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
+func (d *decoder) take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
 	key := string(kv.Key)
 	s.Mods[key], s.Stored[key] = kv.ModRevision, kv.Value
 	parts := strings.Split(strings.TrimPrefix(key, root), "/")
 	switch kind, name := parts[0], parts[1]; {
 	case kind == "nodes":
-		return appendTo(&s.Nodes, kv.Value)
+		return appendTo(d, &s.Nodes, kv)
 	case kind == "alive":
-		return decodeInto(s.Alive, name, kv.Value)
+		return decodeInto(d, s.Alive, name, kv)
 	case kind == "vms":
-		return appendTo(&s.VMs, kv.Value)
+		return appendTo(d, &s.VMs, kv)
 	case kind == "claims":
-		err := decodeInto(s.Claims, name, kv.Value)
+		err := decodeInto(d, s.Claims, name, kv)
 		s.Claims[name] = fromStored(s.Claims[name])
 		return err
 	case kind == "fence-devices":
-		return decodeInto(s.FenceDevices, name, kv.Value)
+		return decodeInto(d, s.FenceDevices, name, kv)
 	case kind == "origins":
-		return appendTo(&s.Origins, kv.Value)
+		return appendTo(d, &s.Origins, kv)
 	case kind == "options":
-		return json.Unmarshal(kv.Value, &s.Options)
+		return decodeRecord(d, &s.Options, kv)
 	case kind == "states":
-		return decodeInto(s.States, name, kv.Value)
+		return decodeInto(d, s.States, name, kv)
 	case kind == "api-tokens":
-		return decodeInto(s.Tokens, name, kv.Value)
+		return decodeInto(d, s.Tokens, name, kv)
 	case kind == "fillings":
-		return decodeInto(s.Fillings, name, kv.Value)
+		return decodeInto(d, s.Fillings, name, kv)
 	case kind == "schedules":
-		return decodeInto(s.Schedules, name, kv.Value)
+		return decodeInto(d, s.Schedules, name, kv)
 	case kind == "templates":
-		return decodeInto(s.Templates, name, kv.Value)
+		return decodeInto(d, s.Templates, name, kv)
 	case kind == "verifications":
-		return decodeInto(s.Verifications, name, kv.Value)
+		return decodeInto(d, s.Verifications, name, kv)
 	case kind == "proofs":
-		return decodeInto(s.Proofs, name, kv.Value)
+		return decodeInto(d, s.Proofs, name, kv)
 	case kind == "check-secrets":
-		return decodeInto(s.CheckSecrets, name, kv.Value)
+		return decodeInto(d, s.CheckSecrets, name, kv)
 	case kind == "address-agents":
-		return decodeInto(s.AddressAgents, name, kv.Value)
+		return decodeInto(d, s.AddressAgents, name, kv)
 	case kind == "forks":
-		return decodeInto(s.Forks, name, kv.Value)
+		return decodeInto(d, s.Forks, name, kv)
 	case kind == "archives":
-		return decodeInto(s.Archives, name, kv.Value)
+		return decodeInto(d, s.Archives, name, kv)
 	case kind == "archive-checks":
-		return decodeInto(s.ArchiveChecks, name, kv.Value)
+		return decodeInto(d, s.ArchiveChecks, name, kv)
 	case kind == "tasks":
 		t, err := decodeTask(kv)
 		s.Tasks = append(s.Tasks, t)
 		return err
 	case kind == "power":
-		return json.Unmarshal(kv.Value, &s.Shutdown)
+		return decodeRecord(d, &s.Shutdown, kv)
 	case kind == "conditions":
-		return json.Unmarshal(kv.Value, &s.Noted)
+		return decodeRecord(d, &s.Noted, kv)
 	case kind == "storage":
-		return decodeInto(s.Storage, name, kv.Value)
+		return decodeInto(d, s.Storage, name, kv)
 	case kind == "discards":
-		return decodeInto(s.Discards, name, kv.Value)
+		return decodeInto(d, s.Discards, name, kv)
 	case kind == "trust":
-		return json.Unmarshal(kv.Value, &s.Trust)
+		return decodeRecord(d, &s.Trust, kv)
 	case kind == "copies" && len(parts) == 3:
 		if s.Copies[name] == nil {
 			s.Copies[name] = map[string]registry.Copy{}
 		}
-		return decodeInto(s.Copies[name], parts[2], kv.Value)
+		return decodeInto(d, s.Copies[name], parts[2], kv)
 	}
 	return nil
 }
 
-func appendTo[T any](list *[]T, b []byte) error {
+func appendTo[T any](d *decoder, list *[]T, kv *mvccpb.KeyValue) error {
+	var zero T
+	*list = append(*list, zero)
+	return decodeRecord(d, &(*list)[len(*list)-1], kv)
+}
+
+func decodeInto[T any](d *decoder, m map[string]T, name string, kv *mvccpb.KeyValue) error {
 	var v T
-	err := json.Unmarshal(b, &v)
-	*list = append(*list, v)
+	err := decodeRecord(d, &v, kv)
+	m[name] = v
 	return err
 }
 
-func decodeInto[T any](m map[string]T, name string, b []byte) error {
-	var v T
-	err := json.Unmarshal(b, &v)
-	m[name] = v
-	return err
+func decodeRecord[T any](d *decoder, to *T, kv *mvccpb.KeyValue) error {
+	record, known := d.last[kv].(*T)
+	if !known {
+		record = new(T)
+		if err := json.Unmarshal(kv.Value, record); err != nil {
+			return err
+		}
+	}
+	d.next[kv], *to = record, *record
+	return nil
 }
 
 // ErrChanged says that a record was changed by someone else since it was read.

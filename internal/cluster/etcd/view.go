@@ -37,7 +37,8 @@ type view struct {
 	loaded    time.Time                 // when all records were last read; zero after a failure
 	fresh     map[string]registry.Fresh // by host
 	decoded   *registry.Snapshot        // nil after a change
-	notify    func()                    // nil without a watch
+	decoder   decoder
+	notify    func() // nil without a watch
 	rewatch   context.CancelFunc
 }
 
@@ -68,12 +69,16 @@ func (c *Client) View(ctx context.Context) (*registry.Snapshot, error) {
 }
 
 // Latest returns the view however old it is, or nil if it was never read.
-func (c *Client) Latest() (_ *registry.Snapshot, err error) {
-	v := &c.view
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (c *Client) Latest() (*registry.Snapshot, error) {
+	c.view.mu.Lock()
+	defer c.view.mu.Unlock()
+	return c.view.snapshot()
+}
+
+// snapshot is called with v.mu held.
+func (v *view) snapshot() (_ *registry.Snapshot, err error) {
 	if v.decoded == nil && v.kvs != nil {
-		if v.decoded, err = decode(v.kvs, v.changed); err == nil {
+		if v.decoded, err = v.decoder.decode(v.kvs, v.changed); err == nil {
 			v.refresh(v.decoded)
 		}
 	}
@@ -246,7 +251,8 @@ func (c *Client) Refresh(host string, f registry.Fresh) {
 	maps.DeleteFunc(v.fresh, func(host string, _ registry.Fresh) bool { return v.kvs[aliveKey(host)] == nil })
 	v.fresh[host] = f
 	if v.decoded != nil {
-		v.decoded = v.decoded.Clone()
+		v.decoded = new(*v.decoded)
+		v.decoded.Alive = maps.Clone(v.decoded.Alive)
 		v.refresh(v.decoded)
 	}
 }

@@ -77,6 +77,34 @@ func TestViewFollows(t *testing.T) {
 	})
 }
 
+// A view shares the records that have not changed with the view before it, but none with the result of Load.
+func TestViewSharesRecords(t *testing.T) {
+	withWatch(t, func(w watched) {
+		save := func(label string) {
+			if s, err := w.writer.Load(w.Context()); err != nil || w.writer.SaveNode(w.Context(), s, client.Node{Name: "a", Labels: []string{label}}) != nil {
+				w.Fatal("can't save", label, err)
+			}
+			synctest.Wait()
+		}
+		label := func(read func(context.Context) (*registry.Snapshot, error)) *string {
+			s, err := read(w.Context())
+			if err != nil {
+				w.Fatal(err)
+			}
+			return &s.Nodes[0].Labels[0]
+		}
+		save("ssd")
+		first := label(w.reader.Current)
+		*label(w.reader.Load) = "changed"
+		if w.add(w.writer, "b"); label(w.reader.Current) != first {
+			w.Error("a record that has not changed was decoded again")
+		}
+		if save("nvme"); *first != "ssd" || *label(w.reader.Current) != "nvme" {
+			w.Errorf("the first view has %q, and the last one %q", *first, *label(w.reader.Current))
+		}
+	})
+}
+
 // A watch that hangs hides nothing, and one that has missed a compaction begins again.
 func TestViewWithoutWatch(t *testing.T) {
 	withWatch(t, func(w watched) {

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"reflect"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -64,7 +65,19 @@ func simulate(t *testing.T, lease time.Duration, adjust func(*controller.Control
 		t.Cleanup(n.local.Wait)
 		time.Sleep(10*time.Second + time.Millisecond)
 		test(d)
+		d.checkSharedRecords(c)
 	})
+}
+
+// checkSharedRecords fails if a reader has changed a record in the view, which all later views would keep.
+func (d simulated) checkSharedRecords(c *etcd.Client) {
+	shared, _ := c.Latest()
+	for _, v := range shared.VMs {
+		var stored client.VM
+		if d.must(json.Unmarshal(shared.Stored["/tandem/vms/"+v.Name], &stored)); !reflect.DeepEqual(v, stored) {
+			d.Errorf("the view has %+v, and etcd %+v", v, stored)
+		}
+	}
 }
 
 func (d simulated) must(err error) {
