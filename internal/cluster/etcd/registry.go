@@ -197,6 +197,29 @@ func decodeRecord[T any](d *decoder, to *T, kv *mvccpb.KeyValue) error {
 	return nil
 }
 
+// ofOneVM are the prefixes of the records whose keys continue with the name of a VM.
+var ofOneVM = []string{"vms/", "claims/", "states/", "copies/", "fillings/", "schedules/", "templates/", "verifications/", "proofs/", "check-secrets/"}
+
+// ChangedVMs returns the names of the VMs whose own records differ between two snapshots. only is false if other records differ too.
+func ChangedVMs(earlier, later *registry.Snapshot) (vms map[string]bool, only bool) {
+	if earlier.Identity != later.Identity || earlier.Revision > later.Revision {
+		return nil, false
+	}
+	vms = map[string]bool{}
+	for _, mods := range []map[string]int64{earlier.Mods, later.Mods} {
+		for key := range mods {
+			if earlier.Mods[key] == later.Mods[key] {
+				continue
+			}
+			if !isUnder(key, ofOneVM) {
+				return nil, false
+			}
+			vms[strings.Split(strings.TrimPrefix(key, root), "/")[1]] = true
+		}
+	}
+	return vms, true
+}
+
 // ErrChanged says that a record was changed by someone else since it was read.
 var ErrChanged = errors.New("it was changed by someone else at the same time: try again")
 

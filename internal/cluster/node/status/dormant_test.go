@@ -12,10 +12,11 @@ import (
 )
 
 // While the records stay the same, each pass describes all running VMs and a fixed number of the others, which all get their turn.
-// After a change it describes all.
+// It also describes a VM whose record has changed, and all VMs after a change of any other record.
 func TestDormantVMsTakeTurns(t *testing.T) {
 	const running, rounds = 3, 4
 	s, last := recordstest.ManyPairs(running), &judge.View{}
+	s.Mods = map[string]int64{}
 	for i := range rounds * dormantPerPass {
 		s.VMs = append(s.VMs, client.VM{Name: fmt.Sprintf("x%03d", i)})
 	}
@@ -23,7 +24,7 @@ func TestDormantVMsTakeTurns(t *testing.T) {
 	for _, v := range s.VMs {
 		last.VMs = append(last.VMs, client.VMInfo{VM: v})
 	}
-	var dormant dormantVMs
+	dormant := dormantVMs{seen: s}
 	described := map[string]int{}
 	for range rounds {
 		kept := dormant.keep(s, last)
@@ -40,7 +41,16 @@ func TestDormantVMsTakeTurns(t *testing.T) {
 			t.Errorf("%s was described %d times, want %d", v.Name, described[v.Name], want)
 		}
 	}
-	if s.Revision++; len(dormant.keep(s, last)) > 0 {
-		t.Error("descriptions are kept after a change of the records")
+	keptAfter := func(key string) map[string]*client.VMInfo {
+		last.Revision, s = s.Revision, s.Clone()
+		s.Revision++
+		s.Mods["/tandem/"+key] = s.Revision
+		return dormant.keep(s, last)
+	}
+	if kept := keptAfter("templates/x100"); kept["x100"] != nil || kept["x101"] == nil {
+		t.Error("after a change of one VM, its description is kept, or that of another VM is not")
+	}
+	if len(keptAfter("storage/a")) > 0 {
+		t.Error("descriptions are kept after a change of a host's record")
 	}
 }
