@@ -97,7 +97,8 @@ func (c *comparison) measureRoutes(b *testing.B) {
 	text, err := c.sites[0].get("/v1/openapi.yaml")
 	must(b, err)
 	must(b, yaml.Unmarshal(text, &document))
-	examples := strings.NewReplacer("vms/{name}/archive", "vms/old/archive", "vms/{name}", "vms/db", "nodes/{name}", "nodes/a", "archives/{name}", "archives/nas")
+	examples := strings.NewReplacer("{snapshot}", "latest",
+		"vms/{name}/archive", "vms/old/archive", "vms/{name}", "vms/db", "nodes/{name}", "nodes/a", "archives/{name}", "archives/nas")
 	for _, route := range slices.Sorted(maps.Keys(document.Paths)) {
 		if document.Paths[route]["get"] == nil {
 			continue

@@ -32,6 +32,7 @@ const (
 
 var commands = []command{
 	{name: "version", job: flat},
+	{name: "explain", job: flat},
 	{name: "status", arguments: "|| true", job: linear},
 	{name: "list", job: linear},
 	{name: "nodes", job: linear},
@@ -96,7 +97,7 @@ var commands = []command{
 // linearRoutes answer with a list of something that grows. All other routes should be flat.
 var linearRoutes = []string{"/v1/vms", "/v1/here/vms", "/v1/nodes", "/v1/report", "/v1/metrics", "/v1/audit", "/v1/events", "/v1/tasks", "/v1/disks",
 	"/v1/images", "/v1/certificates", "/v1/cluster/backup", "/v1/nodes/{name}/evacuation-gaps", "/v1/nodes/{name}/only-copies",
-	"/v1/vms/{name}/events", "/v1/vms/{name}/snapshots", "/v1/vms/{name}/archive"}
+	"/v1/incidents", "/v1/vms/{name}/events", "/v1/vms/{name}/snapshots", "/v1/vms/{name}/archive"}
 
 // endlessRoutes answer only when something happens.
 var endlessRoutes = []string{"/v1/stream", "/v1/vms/{name}/wait", "/v1/vms/{name}/console", "/v1/vms/{name}/screen", "/v1/vms/{name}/recording"}
