@@ -72,6 +72,20 @@
 // placed from then on, nothing else. A VM's preferred host is for its start.
 // A host takes part in at most ClonesPerHost clones at once, and what failed is
 // tried again after a growing wait, on another host if there is one.
+//
+// # Why does the cluster not balance load by itself?
+//
+// Every move costs a clone and a moment without protection. New copies go where most memory is free, which fills a new
+// host over time. A copy moves only to end a specific problem (evacuation, a missing label, a shared failure domain or
+// anti-affinity group, an overcommitted host), so no two plans can undo each other. tandem cluster rebalance lets the
+// operator choose the moment.
+//
+// # Why does the planner keep no record of the steps of a move?
+//
+// A move is planned as "add one backup" and later as "this VM has one backup too many". The second plan removes the
+// copy with the best reason to leave. So a failure or a daemon's restart at any point leaves a state that the planner
+// handles anyway. This is also why a VM can ask for two backups although a primary accepts three: the third is for
+// moves.
 package cluster
 
 import (

@@ -12,6 +12,26 @@ import (
 	"tandem/internal/core/world"
 )
 
+// # How does a replica wait?
+//
+// A replica waits up to a thousand times a second, and every thread that wakes up takes a core from a guest or finds
+// its caches cold. So the replica avoids wake-ups:
+//
+//   - One thread sleeps, in ppoll(2). Go's timers are about 1 ms late in an idle process, and a timerfd with a channel
+//     wakes three threads and Go's monitor thread, whose sleeps therefore get 10 ms of slack
+//     (internal/host/priority.go).
+//   - That thread reads the tap and the channel, and sends small batches itself (paper §3.5). On a busy host Go's
+//     poller can wait milliseconds for a core, and every held output would wait with it. Reading the store's replies in
+//     this way gains nothing.
+//   - An io_uring reports whether a socket is readable, through shared memory (internal/host/ring), because each system
+//     call costs the guest TLB misses. Without io_uring the replica reads the socket in each turn.
+//   - A busy guest is left alone. The loop only checks a flag between time slices, and batches Clock entries and
+//     progress reports. A backup that is falling behind reports sooner, which shortens a client's longest wait.
+//   - It does not spin. That gains 2 % in the mean where a core is spare, and takes CPU time from the clients where
+//     none is.
+//   - An idle pair sends few messages. Heartbeats wake nobody, and a side probes over the channel only when they stop
+//     arriving.
+
 // Never, as the time of the next turn, waits for a wake alone.
 const Never world.Time = math.MaxInt64
 

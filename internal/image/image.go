@@ -2,6 +2,11 @@
 
 // Package image opens and stores guest images: a directory with a manifest, a disk, and the kernel or firmware
 // that boots it. The packages debian, container and importer build them.
+//
+// # How does tandem know that nobody wrote to an image's disk?
+//
+// A new disk gets a fixed, old modification time, which any write changes. A copy that loses the time counts as written
+// to, which is the safe side.
 package image
 
 import (

@@ -9,6 +9,12 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why is the time logged as a formula?
+//
+// Guests read the clock often, and with a formula those reads and the timer interrupts need no entries. The formula's
+// limit keeps the guest close to real time. It also makes a busy primary write regularly, which keeps the backup
+// running and the lag measurable.
+
 // clock is the Machine as the processors' source of time: integers only, so that
 // both engines and both copies get the same step for the same timer.
 type clock Machine

@@ -5,6 +5,15 @@
 //	go run ./test/quick [-base COMMIT]
 //
 // A change is whatever differs from the merge base with that commit, whether it is committed or not. The last lines say what was left out.
+//
+// # Why does make quick go beyond the importers of a change?
+//
+// Many bugs of the daemon show only in a simulated cluster, and a simulation imports most packages only indirectly.
+// Running all indirect importers would be most of make test. So make quick adds the simulations as its last stage. They
+// take minutes, but without them it could pass a change that causes split brain. TestQuickChoosesTheTests checks that
+// it chooses the package whose test catches each planted bug. That does not prove that it catches each: a few need a
+// long test, or more seeds than a short run has. A test that reads files of other packages, or the manual, is chosen by
+// the relative paths in its source.
 package main
 
 import (

@@ -11,6 +11,18 @@
 //
 // The store and its clients keep theirs under the names that other NBD software
 // looks for (standard.go).
+//
+// # Why is a host revoked by replacing the CA?
+//
+// Every host has the CA's key, so that any host can admit another. A thief could therefore issue certificates that are
+// on no revocation list. A new CA invalidates them all, and is the same mechanism as routine rotation. Daemons refuse
+// the host at once, because they check the keys in the hosts' records. etcd reads its CAs only at start, so the old CA
+// cross-signs the new one, hosts switch in any order, and each member restarts once to forget the old CA.
+//
+// # Why is the key usage of certificates not marked critical?
+//
+// QEMU 10.0 refuses a certificate whose critical key usage lacks keyEncipherment, and an elliptic-curve key must not
+// claim that usage.
 package certs
 
 import (

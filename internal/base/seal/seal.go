@@ -4,6 +4,12 @@
 //
 // A sealed secret is a string, so it fits into the field that had the plain one. It consists of a prefix, the public
 // key, a colon, and the ciphertext in Base64.
+//
+// # Why are secrets sealed to a public key that comes with the CA?
+//
+// A witness can then store a secret without being able to read one. Servers already get the CA's key when they join or
+// renew, and a removal already replaces it, so the key needs no protocol of its own. A cluster backup uses the same
+// HPKE with the operator's key.
 package seal
 
 import (

@@ -5,6 +5,11 @@
 // Nothing in the shipped program sets them. A test of a package sets them before it starts a daemon, and a program
 // that is built with the tag testhooks sets them at its start. Only the main package has that tag, so
 // everything else is compiled once, and is tested as it is shipped.
+//
+// # Why does only the main package have the build tag of the test hooks?
+//
+// A tag in a low package would compile everything above it twice, and go test ./... would need the tag. So the main
+// package sets switches that are otherwise off, and the second program costs one link.
 package testhook
 
 var (

@@ -1,6 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package bisect finds the second of a VM's history at which a check begins to fail.
+//
+// # Why does bisect check the moments of --good and --bad only once?
+//
+// The user and the check already agree on those. A moment that the search has found rests on one answer, so it is
+// checked again.
 package bisect
 
 import (

@@ -24,6 +24,12 @@
 // send. Beside that, changes asked for by another site's page are refused, also on the
 // socket, which people forward to a port of their own host; there a name that resolves
 // to that port is refused too.
+//
+// # Why does the event stream use one ring buffer instead of a queue per reader?
+//
+// Each queue would need a bound and a policy for overflow. With one ring, a reader is just a position. A reader that
+// falls too far behind fetches the current state, which it must be able to do at its start anyway. Samples bypass the
+// ring, because only their latest value matters.
 package api
 
 import (

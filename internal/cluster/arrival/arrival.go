@@ -12,6 +12,12 @@
 // A late call may give the address to a dead server, which forwards nothing. So silence leads to a call even after a
 // proof, but only during lateTime. After that the VM is most likely idle, and some agents interrupt an address that they
 // have already moved.
+//
+// # Why are address agents called so differently from Pacemaker?
+//
+// tandem never calls stop, because the old server may be dead. Silence repeats a call for ten minutes even after a
+// proof, because a late call may give the address to a dead server. Only some standard agents are allowed, because many
+// others run whatever a parameter names.
 package arrival
 
 import (

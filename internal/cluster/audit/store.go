@@ -4,6 +4,12 @@
 //
 // The trail is a directory of segments, which are files of JSON lines. Only one run of one daemon adds entries to a segment, so of
 // two copies one is a prefix of the other, and machines merge their trails by sending each other the missing bytes.
+//
+// # Why is the audit trail not in etcd?
+//
+// The commands that matter most are given without a quorum, and refused requests must not fill the database that a
+// failover needs. So each daemon appends to files of its own, and sends the other servers the bytes that they lack. A
+// file has one author, so copies never conflict.
 package audit
 
 import (

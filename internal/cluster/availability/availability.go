@@ -9,6 +9,14 @@
 // paints that onto the cluster's record whenever it can. Where two accounts differ, the stronger evidence wins. Painting
 // gives the same result in any order and any number of times, so the servers need not agree on who writes, or when.
 // Time that nobody has painted is unobserved.
+//
+// # Why does every server keep its own account of outages?
+//
+// One elected recorder would be missing just when it matters: it may be the server that has lost its power, or etcd may
+// have no quorum while the pair serves on. Writing each observation to etcd would wear out the witness's drive. So each
+// server keeps its account locally, and the accounts are merged by the strength of their evidence, which needs no order
+// and no agreement. The record is not derived from the status, because the status waits for several failures in a row,
+// and misses short outages.
 package availability
 
 import (

@@ -9,6 +9,11 @@
 // Each kind is declared once, as a Meaning in one of the files kinds_*.go. A rule looks at evidence, never at another
 // condition, and adds only the particulars. So a further condition can only make the status worse, unless its declaration
 // says that it supersedes others, and a mute changes nothing but its own condition.
+//
+// # Why does a mute not make a VM protected?
+//
+// The status says what is proven, and a mute says who needs to hear of it. The exception is a doubt, where the operator
+// knows what the tests can't see.
 package condition
 
 import (

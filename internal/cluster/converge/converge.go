@@ -10,6 +10,17 @@
 // it, so no failover can take back a change that the Spec shows. One daemon at a time does what Next says (package hardware).
 // It remembers only what the present primary has answered, so it can die at any step. It commits or undoes a change only if
 // neither the VM's record nor its claim has changed since it asked the primary, so the answer of a former primary never counts.
+//
+// # Why is a pending change kept beside the definition, and not in it?
+//
+// A change that the guest refuses must be undone, and a VM that starts meanwhile must start with a definition that is
+// known to work. Older daemons also act on the definition at once. So the record has the definition and at most one
+// pending change, whose disk counts as the VM's from the start.
+//
+// # Why does attaching, detaching or converting a replicated disk need a new backup?
+//
+// A disk's mode decides which outputs are external, and therefore which entries the log has. Changing it under a
+// running pair would need a new log format. The new backup is ready quickly, because only changed blocks are compared.
 package converge
 
 // Run says whether a VM runs.

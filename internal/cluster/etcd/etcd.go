@@ -37,6 +37,23 @@
 // What this can't see: a backup that is newer than what every node that still
 // answers has seen. A primary that claimed an epoch while its backup's host was cut
 // off, and whose claim is then lost by such a restore, needs both failures at once.
+//
+// # Why do etcd's members authorize by certificate, and not with etcd's roles?
+//
+// Roles are switched on for all members at once, which would lock out older daemons and running replicas during an
+// upgrade. They do not protect the peer port, and can't refuse a damaged claim, which would keep every daemon from
+// reading the records. A rule in each member needs no stored state and no further round trip.
+//
+// # Why does a daemon ask only its own member of etcd?
+//
+// etcd's client takes turns among its addresses, so for some seconds after a host has died, every third request is
+// lost. A write cannot simply be sent again, because it may have happened. The daemon's own member dies only together
+// with it. If that member has no vote, no leader or no working drive, the daemon asks the voters that work. Claims
+// cannot wait for that choice, so they go to all members at once.
+//
+// # Why does etcd not check a peer's source address?
+//
+// A host may be reached at one address and connect from another. Its certificate proves membership.
 package etcd
 
 import (

@@ -10,6 +10,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
+// # Why does each host have a fence key in etcd?
+//
+// A write that got no answer may be applied seconds later. A condition on each record would not stop a late write from
+// creating a record again that was deleted meanwhile, and every new record would have to remember it. One condition in
+// one place covers them all, and costs a further key only after a failure.
+
 // fence keeps a host's writes in order. A write that got no answer may still be in flight, and must not replace a later one.
 //
 // The rule: each write requires that the host's fence key is unchanged, and the first write after an unanswered one changes that

@@ -26,6 +26,19 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
+// # Why do two files go beyond etcd's supported interface?
+//
+// etcd has no setting for either job. Each member probes each other member every 4 s with a new TLS handshake, which
+// would cost a witness half a gigabyte a day. prober_unsafe.go lengthens that interval. If etcd drops the variable,
+// tandem still builds and runs, and TestProberInterval fails.
+//
+// scrub.go removes the secrets that releases up to 0.8 stored as plain text, once, from a stopped member. etcd's own
+// purge deletes only whole log files of 64 MB, and never the current one. Replacing the member would cost a cluster of
+// one or two its quorum. The code uses only exported packages of etcd, and a member whose scrub fails starts with its
+// old files.
+//
+// So neither stands in the way of a security update.
+
 // Releases up to 0.8 stored secrets as plain text. After they have been sealed, that text is still in the free pages of
 // each member's database, and in its write-ahead log, of which etcd keeps 320 MB. So a member rewrites both once,
 // before it starts.

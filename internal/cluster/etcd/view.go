@@ -20,6 +20,12 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
+// # Why is the view of the records confirmed by reads, although it has a watch?
+//
+// A watch that hangs looks like a cluster in which nothing changes, and etcd's client resumes one across a restore
+// without a word. Reading one key gives etcd's revision, so one rule covers a lost quorum, a compaction and a restore:
+// a view at any other revision is read again.
+
 // view is a client's copy of the records. A watch keeps it current, but is not trusted to. The view counts only after a
 // linearizable read of one key has shown that etcd is at no later revision. In any other case, such as a watch that hangs,
 // a compaction or a restored etcd, all records are read again.

@@ -8,6 +8,12 @@
 //
 // Each record holds its own time and a checksum, so a record from an earlier round of the ring, or a torn one,
 // counts as missing. Adding a minute writes only two records: that minute and its hour.
+//
+// # Why does every host keep the history of all VMs?
+//
+// History is most wanted just after a host has died, so any host must be able to answer alone. A record's position in
+// the file follows from its time, so the file never grows, needs no cleaning, and loses at most one record in a crash.
+// For more detail there is Prometheus.
 package history
 
 import (

@@ -9,6 +9,35 @@
 //	                                └─► View ─► outages (log.go) and messages (troubles.go)
 //
 // Two of these results lead to automatic actions. fitness.go argues when a VM is moved, and restart.go when a guest is restarted.
+//
+// # Why does a guest get its start timeout after an outage too?
+//
+// A database may recover after a disk outage just as after a power cut, and nothing outside tells a recovery from a
+// hang. A late reset costs minutes, but an early one can begin the recovery again and again.
+//
+// # Why can a synchronized pair be "not protected: no arbiter"?
+//
+// Because the backup could not take over. If one of three etcd members is down, losing the primary's host also loses
+// the quorum, and the service stops, which protected promises will not happen. One host writes to etcd even when
+// nothing happens, because a full etcd still answers reads, and only a write shows that a claim would succeed.
+//
+// # Why does a reset not count as a start?
+//
+// After a start, a guest has at least a minute before it counts as down. If each reset restarted that time, a guest
+// that keeps resetting would never be reported. So after a crash or a reset, the guest must pass its tests again, and
+// their failures are still counted.
+//
+// # Why is a silent service port not always "down"?
+//
+// A firewall or a missing route may stop only the hosts, while every client is served. So a port that has never
+// answered is down only if it refuses connections. Otherwise the VM is unproven, and the operator is told once. A guest
+// that no test can reach at all stays protected, because scripts wait for that word.
+//
+// # Why does a VM return to a host that has cut it off only when an operator moves it there?
+//
+// Only a frame with the guest's MAC address can show that the filter is gone, and such a frame from the backup's host
+// would draw the clients' traffic there. A trial move costs an outage if it fails, so the operator chooses its moment.
+// The host still gets the backup if no other can, because that keeps a second copy of the disks.
 package judge
 
 import (

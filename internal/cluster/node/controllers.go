@@ -19,6 +19,24 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
+// # Why does a controller that hangs end the lease after 30 seconds?
+//
+// The other machines take a server's report as current for as long as its lease lasts. A slow pass must not end that
+// lease, but a server that has stopped looking at its replicas must not keep vouching for them.
+//
+// # Why does the daemon take no clock as an argument?
+//
+// Go's testing/synctest replaces the clock of package time, so the tests run the shipped code with no interface in
+// between.
+//
+// # Why does an idle daemon use several percent of a core?
+//
+// Most of that is the cost of waking up. Its member of etcd uses about half of it, mainly for heartbeats every 50 ms.
+// Heartbeats every 100 ms save about a seventh, but then a stall of the leader causes an election sooner, or a lost
+// leader is replaced later, and a claim waits for that. A daemon below 1 % would need much rarer heartbeats, and so
+// failovers that take seconds. The other half is spread over the checks of members, links, drives and copies. The
+// largest of them takes a tenth, and rarer checks would make the status older.
+
 // controllers is all the work that a daemon repeats.
 type controllers struct {
 	*Node

@@ -14,6 +14,11 @@ import (
 	"tandem/internal/cluster/node/records"
 )
 
+// # Why is an idempotency key kept in the VM's record?
+//
+// The key is then written in the same transaction as the change, so every host gives the right answer to a retry, even
+// if the first host died in between. A separate table of requests would have entries whose outcome nobody knows.
+
 const (
 	// maxKey bounds an idempotency key, in bytes.
 	maxKey = 255

@@ -6,6 +6,12 @@
 // and the first network stops answering, each host adds a route to the other's first address through the other's second address.
 // Linux accepts a packet for any of its addresses on any interface, so connections stay open, and no protocol has to know about
 // the second network.
+//
+// # Why is the second network a route, and not a second connection?
+//
+// etcd, the logging channel, the heartbeats, the daemons' requests and the store would each need their own failover,
+// and their own new protocol version. One host route moves them all, and TCP repeats what was lost. The price is that
+// both second addresses must be in one subnet.
 package paths
 
 import (

@@ -6,6 +6,13 @@
 // Every copy rehearses what it would need as the primary (rehearsal.go). The hosts ask each guest at its addresses
 // (guest.go). When two servers stop hearing each other, only a third party can tell which of them is cut off, so they
 // also ask the guest's neighbours (neighbours.go). Package judge draws the conclusions.
+//
+// # Why are a guest's neighbours asked by ARP?
+//
+// Two servers that stop hearing each other need a third party, and the witness is seldom in the guest's VLAN. Every
+// IPv4 machine answers ARP, whatever its firewall, and the host needs no address there. A padded request tests the MTU,
+// and one from the guest's MAC address tests port security. No request uses the guest's IP address, because that would
+// redirect clients if the address had just moved or had a second owner.
 package probe
 
 import (

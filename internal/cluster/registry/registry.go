@@ -13,6 +13,11 @@
 //	Storage, Discard      which replicated disks a host has, and which are to be deleted (storage.go)
 //	Fork                  when a VM has continued from data that may be out of date (fork.go)
 //	Task                  long work and its progress (task.go)
+//
+// # Why does a clone or a restore keep a record beside its task?
+//
+// That record, registry.Filling, outlives the task: a failed restore leaves disks from which the VM must not boot, and
+// a restored VM may resume once. Clusters have stored those facts there in every release.
 package registry
 
 import (

@@ -4,6 +4,13 @@
 //
 // The answer is hostile. Its size and its time are bounded, and no error quotes it, so a check shows nobody what the guest holds.
 // The caller makes all connections, so nothing that the guest answers can lead a check to another machine.
+//
+// # Why does a check not go through a router?
+//
+// A guest chooses its own addresses, and a token for some VMs chooses the text that a check sends. Through a router,
+// nothing shows which machine gets that text, so a host would carry it into any network that the host can reach. In the
+// guest's subnet, the neighbour table shows it. A command through the agent serves all other sites. It is a setting of
+// its own, so that the rights for settings need not look into a value.
 package servicecheck
 
 import (

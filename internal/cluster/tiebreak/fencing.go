@@ -7,6 +7,35 @@ import (
 	"slices"
 )
 
+// # Why does a primary wait when the cluster has fence devices?
+//
+// If it continued at once after a cut cable, it would acknowledge writes that its backup lacks. The other server could
+// then switch it off, get a true "off", and lose those writes. It cannot tell that case from a server that died at
+// once. So the primary first fences the other server, or waits until a proof against its own server would come too
+// late. internal/cluster/tiebreak/fencing.pml loses a write without this rule (WAIT). A witness needs no such wait, so
+// we recommend one.
+//
+// # Why do promises run out, although DRBD waits for ever?
+//
+// DRBD's resource-and-stonith releases nothing until the other server is confirmed to be off, or both agree again. A
+// server that has lost its power has no BMC to confirm anything, and without devices its partner's primaries would have
+// continued. So the wait has an end, and all other times follow from it: an order must take effect before that end, and
+// the two servers' orders must not overlap. The server that relies on a time asks for it, so the two never need to
+// agree on a record.
+//
+// # Why does a fence device get its measured time twice?
+//
+// A test does not show whether the agent is slow to log in, or the device is slow to act. An agent that can't reach its
+// device keeps trying, and may get through just when a cut ends. So it may run for the measured time, and the device
+// gets that time again. This lengthens only the wait for a device that fails, and the second server's wait for its
+// turn.
+//
+// # Why is a server not switched off while it has the only copy of a VM?
+//
+// A cut that ends by itself would then cost that VM until somebody comes, which is worse than having no device. A VM
+// with fault tolerance lacks its backup only for a short time. A VM without it would prevent fencing for good, so its
+// server only gets longer to answer.
+
 const (
 	// agentPause is the pause after a Probe, before the next one.
 	agentPause = Second / 2

@@ -5,6 +5,17 @@
 // The values are the fields of a client.Spec. Commands take their flags from Settings, and the daemon
 // validates a Spec with Check and passes it to a replica as one JSON file. docs/internals/extending.md says how to
 // add a setting.
+//
+// # Why are a VM's settings a table?
+//
+// Commands that each define their own flags drift apart. vmspec.Settings defines each setting once, and the daemon
+// passes a replica the whole spec as a file, so there is no list of fields to forget one in. Defaults are mostly left
+// out of a VM's record, because older daemons refuse unknown fields and the best engine depends on the host.
+//
+// # Why does a VM adopt an imported machine's hardware only when it is created?
+//
+// Afterwards tandem set and tandem clone change the VM's record, and a clone must not get the image's MAC addresses
+// back. The old networks and VLANs are only listed, because a bridge of the new hosts may already be inside that VLAN.
 package vmspec
 
 import (

@@ -21,6 +21,12 @@
 //
 // Text of guests and of the API becomes text nodes only. The policy below forbids the
 // rest: scripts and styles in pages, other hosts, frames, and making markup of strings.
+//
+// # Why does the dashboard have no framework and no build step?
+//
+// The browser runs exactly what is in internal/cluster/web/static. That keeps packages reproducible and avoids a second
+// toolchain. Every browser has modules, dialog, EventSource and SVG, and a serial console needs only a small part of a
+// terminal emulator. The tests drive Chromium through its DevTools protocol, in about a hundred lines.
 package web
 
 import (

@@ -28,6 +28,12 @@
 //	pages    the changes to each page: see package delta
 //	state    a byte, 1 if the rest is XORed with the rest of the last state; then the first page and the
 //	         number of pages of the sweep (4 bytes each), their XXH64, and machine.Machine.SaveChanges
+//
+// # Why does a guest on KVM get a budget of time, and not of pages?
+//
+// Its written pages are known only at a pause, and their compressed size only after it. The last checkpoint says how
+// many bytes the guest makes in a millisecond, and its acknowledgement how many the link carries. A budget of time
+// needs nothing from KVM, so the simulator tests the real logic.
 package checkpoint
 
 import (

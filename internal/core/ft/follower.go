@@ -9,6 +9,13 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why is the maximum lag configurable?
+//
+// Shared hosts slow down at different moments, so a pair that may drift further apart loses less speed. But a failover
+// takes as long as the lag. Batching delays do not count as lag, and neither does time in which the primary was
+// stopped, or each stop would cause the next. The primary is slowed from 30 % of the maximum and almost stopped at 50
+// %. A gentler slope gains little, and causes more full stops, which clients notice.
+
 // Follower is what a Primary has for one reader of its log, a backup or a passive follower: the
 // channel, its place in the log, and its lease.
 //

@@ -201,6 +201,34 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why does a primary that hands over halt, instead of becoming the backup?
+//
+// It has the right state to follow without a clone. But the safety argument in ft relies on a copy that has lost a
+// claim being gone. Most handovers serve to empty a host or replace the binary, so the process must end anyway. To stay
+// protected, add a backup before the handover.
+//
+// Its memory is not wasted, though. The next backup on that host maps it, and compares it page by page with keyed tags
+// (internal/core/migrate/reuse.go). That also serves a backup that was dropped and a new release of the program, which
+// swapping the roles would not, and it adds no rule to the protocol.
+//
+// # Why does dismissing a backup need no claim, when losing one does?
+//
+// A dismissed backup halts before it acknowledges, so the primary knows that it is gone. A lost backup cannot say so.
+// If dismissal needed a claim, removing a backup while the arbiter is unreachable would stop the VM. The exception is a
+// VM with the cluster's replicated disks, where the claim is what makes the backup's disks stale.
+//
+// # Why does a claim name the backups that remain?
+//
+// A backup that loses a claim must know whether it was dropped, because only then can outputs have left without it. The
+// winner may die before it can say so. The arbiter's record is the one place that every survivor can read.
+//
+// # Why does one of several backups execute only what the others have received?
+//
+// A machine cannot be run backwards. If the loser of a claim had executed an entry that the winner never got, it would
+// need a new clone. Waiting for the others adds a round trip and up to a millisecond to the lag, and to the delay of an
+// output only if that follows a flush of a replicated disk. For the same reason such a backup does not run its guest
+// while it claims.
+
 // Time is a count of nanoseconds that never runs backward on one host.
 type Time int64
 

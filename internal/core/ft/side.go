@@ -8,6 +8,21 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why is a silent peer sometimes given more time?
+//
+// On a busy host a process may get no CPU for longer than the 300 ms timeout, and a needless failover leaves the VM
+// unprotected. The peer's kernel tells the cases apart: it resets a dead process's connection, is silent if the host is
+// dead, and keeps acknowledging TCP data for a starved process. Such a process gets four times the timeout, so a hung
+// one is replaced only after 1.2 s. Safety does not depend on this, because only the process itself can renew a lease.
+//
+// A backup that is still loading also gets longer. No output waits for it, so a false alarm would only waste the clone.
+//
+// # Why do the copies change their timeout by a message, instead of by a new backup?
+//
+// Going back to a short timeout is an automatic action, and must not leave a healthy VM without a backup. The daemons
+// can't tell the copies one by one, because the lease must stay shorter than the backup's timeout at every moment, and
+// only the channel orders the two changes.
+
 // base is what Primary and Backup have in common: a state, actions and a claim.
 type base struct {
 	cause   Cause // of the next change

@@ -26,6 +26,15 @@
 // bytes, little-endian) and 4096 bytes, or with bit 31 of the number set no bytes: it
 // is all zero; 3, a piece of the state, whose last is empty; 5, first of all, the key of
 // a comparison (reuse.go), after which a piece of a segment without bytes is one that the Target has.
+//
+// # Why does cloning use both pre-copy and post-copy?
+//
+// Pre-copy alone ends with a pause for the last round, which is long if the guest writes quickly. Post-copy alone has
+// no pause, but the backup starts with a lag as long as the whole transfer. So tandem sends rounds until little is
+// left, takes the state at one step, and sends the remaining pages as they were at that step. The log waits behind
+// those pages, and the guest would stop when its buffer is full, so the last round must be short too. While a round has
+// more than 64 MiB, the guest may therefore write to only one page for every two that are sent. It rests in steps of at
+// most 100 ms, so clients are slowed but answered. Replicated disks follow the same rule.
 package migrate
 
 import (

@@ -7,6 +7,13 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why does the backup's guest keep running before the claim is won?
+//
+// A claim needs a disk write on a quorum of etcd's members, and then fencing. The paper's backup waits for that (§2.3).
+// tandem's runs on with its output held and no new input, so the guest loses only the lag, and if the other copy wins,
+// nobody has seen what this one did. It pauses after one second, because guest time should not pass while the arbiter
+// is unreachable.
+
 // aheadTime is how long a copy runs ahead. Claim and fence take some 10 ms; where the
 // arbiter is away for long the guest stands still, as it may not be this one that goes on.
 const aheadTime = ft.Second

@@ -10,6 +10,13 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why does an unreadable sector keep its old content in a base?
+//
+// Failing the base would end the history of the whole VM for 512 bytes, just when a drive is failing. The content in
+// the base before is right unless the guest has written the sector since, and zeros are never better. The base lists
+// the block, so the next base tries it again, also after a restart or a failover. A protected VM repairs the sector
+// from the other copy.
+
 // One unreadable sector must not make every base fail. So a read for a base that fails is repeated in smaller pieces, down
 // to single sectors, and the daemon is told which of those are missing. From then on each such sector is a piece of its own
 // from the start. That matters for the last reads of a base, which are exact only if none of their pieces is begun later.

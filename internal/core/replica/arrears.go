@@ -10,6 +10,19 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why is a pause made up in strides, and only for guests with firmware?
+//
+// FreeBSD reads 32 bits of its counter, and must see each wrap. Real-time catch-up, as QEMU does for lost ticks, would
+// leave the date wrong for as long as the pause had lasted. Strides of a second take some milliseconds each, and are
+// ordinary Clock entries, so they need no new machine version. A directly booted guest is Linux, which reads 64 bits
+// and is better served by one jump.
+//
+// # Why does the guest's date catch up by a jump in guest time?
+//
+// On both boards the date is a base plus guest time. A jump is an ordinary Clock entry, so it needs no new machine
+// version, and older backups can replay it. It is also the only way to correct a running guest without an agent. The
+// price is that a resumed guest's timers expire, and that a date which is ahead of the host's cannot be corrected.
+
 const (
 	// stride is well below the time in which a narrow counter wraps: 4.29 s for 32 bits of the TSC, and 4.69 s for the PM timer.
 	stride = event.TicksPerSecond

@@ -9,6 +9,24 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # What else does a commit wait for?
+//
+//   - The backup hears of a request late. A flush begins on the primary at once, and an entry tells the backup to begin
+//     it too. So does the first write after a flush, which a disk may sync at once (internal/core/world/durable).
+//   - On KVM, the backup's disk begins after the checkpoint. Nothing. A checkpoint for each request would cost more
+//     than the flush.
+//   - The write-intent bitmap. Only the first write to a 1 MiB region in 5 to 10 s waits for it, so a database's log
+//     does once for each MiB. With replay, both hosts wait at the same time.
+//   - The checksums. Nothing waits for them.
+//
+// # Why is the log sent in small pieces after a flush of a replicated disk?
+//
+// The backup flushes its own disk when it has executed as far as the guest's request, and the answer waits for that.
+// With large pieces, each transaction would run first on the primary and only then on the backup. With small ones, the
+// two copies execute it side by side. There are at most six such pieces in a round trip. TCP's congestion window
+// shrinks to ten segments on a quiet connection, and over a long link the answer to a lone commit would otherwise wait
+// for a second round trip.
+
 // Nobody outside may learn of a flush of a replicated disk before every backup has done it too (design §6). Either the
 // flush is deferred, and package ft holds the later outputs, or the guest waits:
 //

@@ -14,6 +14,11 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why does the log say where a read was, when the backup will make the same read?
+//
+// With the location in the entry, a backup with reads=backup can read ahead instead of waiting first for its own guest
+// and then for the disk. The data is still there, because a write to that location waits until the backup has read it.
+
 // What a backup does with disks itself: it reads what the log leaves out (§4.2), and
 // does on a disk of its own all that the guest does (§4.1). It begins when its machine
 // asks, as the primary did, or when the log tells of a read of a shared disk, and applies

@@ -14,6 +14,12 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why does moving a disk take two log entries?
+//
+// The log and the VM's record cannot change at the same instant, and a VM that lost both copies in between would
+// restart from a stale disk. So the first entry makes the live copy write to both disks, then the record changes, and
+// the second entry drops the old disk. Each step waits until the backup has acknowledged the entry.
+
 // A shared disk moves to another place while the VM runs, protected or not (design §6):
 //
 //	           primary                                           backup

@@ -10,6 +10,13 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why may a time slice end early?
+//
+// Reaching an exact step means interpreting the last few instructions, and the machine polls for I/O about 20,000 times
+// a second. Only log entries, timers, vCPU turns and the clock's limit need an exact step; an input is logged wherever
+// the slice ended. A guest that only computes gets longer slices for speed, and one that answers clients keeps short
+// ones for latency.
+
 // Intervals of a busy guest's clock.
 const (
 	clockEvery = 2 * ft.Millisecond   // design §1

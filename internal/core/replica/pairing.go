@@ -12,6 +12,25 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why does a primary keep its list of changed blocks for a day after a copy has left?
+//
+// The list lets that copy return without a comparison of the whole disk, as after a reboot of its host. But while it is
+// kept, the remaining backup would also have to compare all of it after a reboot of its own. The primary cannot know
+// whether the copy will return, so it waits for a day. It does not wait after a move, which it recognizes by the new
+// backup that it got just before.
+//
+// # Why do all copies of a replicated disk share one pairing?
+//
+// A block may leave a list of changes only when every copy with that pairing is known to have it. A pairing for each
+// two copies would take a list for each pair of hosts, including pairs that have never been resynchronized with each
+// other. With several backups a flush waits for all copies anyway, so one pairing and one list serve them all.
+//
+// # Why does a pairing change while the VM runs?
+//
+// A file system that is rolled back takes the bitmap and the mark with it, so nothing in those files shows the loss.
+// The other host does not go back. The copies therefore keep agreeing on new pairings, and one that returns with an old
+// pairing is compared in full.
+
 // A resynchronization pairs the disks of two copies (package changes). With several backups that is not
 // enough, because a copy that shortens its list of changes keeps only its newest pairing. So whenever the
 // set of backups has changed and all of them are protected, the primary gives all copies one new pairing.

@@ -12,6 +12,12 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why are frames passed on over the channel, and not over the LAN?
+//
+// A frame has its client's address as its source. If the old host sent it again, the switches would look for that
+// client at the wrong port. The frames stay in the old taps until the backup has won, so a handover that fails loses
+// none either.
+
 // After a handover the LAN keeps sending the guest's frames to the old host, until it has learned the new port. So the
 // channel outlives the protocol for a moment, and carries those frames:
 //

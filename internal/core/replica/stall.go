@@ -12,6 +12,19 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why are stalls added up, instead of having a timeout?
+//
+// A disk that stalls for 4 s again and again never reaches a timeout of 5 s, and yet takes nearly all of the clients'
+// time. A leaky bucket catches both a hang and such stalls, and forgives a busy disk that is slow less than half of the
+// time.
+//
+// # Why is a VM paused when an NVMe or SATA disk is slow, but not when a virtio disk is?
+//
+// A guest that keeps running can still serve what it has in memory, so waiting inside the guest is better where it
+// works. It does not work with drivers that time out, and no register of these devices asks a driver for more time. The
+// limit of 8 s is well below Linux's 30 s, and long enough that a store's restart or a slow flush does not usually stop
+// the whole guest.
+
 // A host may be alive and still keep the VM from its clients. The primary watches for that:
 //
 //	a backup holds the VM back for half of Config.HangTimeout       the backup is dropped

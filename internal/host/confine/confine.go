@@ -16,6 +16,16 @@
 // forgot would else end the primary, and then the backup, which runs the same code: a
 // failure that no second copy protects from. Refused, the call does as little harm, and
 // Go's libraries have a way without.
+//
+// # Why is a forbidden system call refused, instead of killing the process?
+//
+// Both copies run the same code on the same inputs. A call that the filter overlooked would kill the primary, and then
+// the backup at the same entry. EPERM blocks it just as well, lets Go's libraries fall back or report an error, and
+// leaves a line in the audit log. An i386 call does kill the process, since tandem never makes one. An x32 call is
+// refused like any unknown number.
+//
+// Landlock and seccomp are used without a library, because they amount to three system calls and a table, and a plain
+// table is easier to audit than a policy language.
 package confine
 
 import (

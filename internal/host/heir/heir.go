@@ -18,6 +18,13 @@
 // The heir runs nothing of Go's, for it is no thread that the runtime knows. It makes the
 // system calls of a table, without a stack, all signals blocked. Who has broken out of a
 // guest can write to its memory, so it may do no more than wait and exit.
+//
+// # Why does each replica have a second process, tandem-heir?
+//
+// Only closed sockets prove to the peer that a process is dead, and the kernel first frees its memory, which is slow
+// for a large guest. Memory that a second process shares is not freed, so the sockets close at once. A shorter timeout
+// would not help, because silence must outlast the lease. Keeping guest memory in a file would lose huge pages on most
+// hosts.
 package heir
 
 import (

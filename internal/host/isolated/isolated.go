@@ -17,6 +17,11 @@
 //	a request "exec"     runs a command through the guest agent; the answer is an agent.Exit in JSON
 //	a request "running"  succeeds unless the guest has powered off
 //	a request "end"      ends the copy
+//
+// # Why is a copy for bisect not a VM of the cluster?
+//
+// A VM would need whole disks, and a network that must never touch the real one. The replay's process already has the
+// machine, and fetches blocks as they are used. Its network is a TCP stack in that process, which leads nowhere.
 package isolated
 
 import (

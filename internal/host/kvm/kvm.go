@@ -11,6 +11,26 @@
 // the same as under the emulator. Written pages come from KVM's dirty ring (dirty.go).
 //
 // Source: Linux, Documentation/virt/kvm/api.rst.
+//
+// # Why the dirty ring, and which pages stay writable?
+//
+// Reading KVM's bitmap takes time in proportion to the guest's memory, and the ring only in proportion to the written
+// pages. A full ring also stops the vCPU, which bounds a checkpoint. The ring can only be reset in order, so a page
+// stays writable for seven checkpoints after its fault, whether it changes or not. A hot page therefore faults once in
+// seven checkpoints instead of in each.
+//
+// A page whose entry was reset is compared once more at the next pause. That costs one comparison, and lets resets run
+// beside the vCPUs.
+//
+// Linux 6.17 and later can end a reset early without an error, and then leave pages writable that they no longer log.
+// Even the count that they return may be complete. So the reset runs with all signals blocked, and it is distrusted if
+// its count is short or its thread has slept. tandem then turns logging off and on at the next pause, which protects
+// every page again.
+//
+// Goroutines share the comparing of many pages, on the cores that the paused vCPUs leave idle. The vCPUs' own threads
+// would need a second handshake, because the cache assigns the pages only when all of them have stopped.
+//
+// The comparison does not prefetch the next page. Prefetching gained only 11 % in a loop that does nothing else.
 package kvm
 
 import (

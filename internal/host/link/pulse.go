@@ -9,6 +9,18 @@ import (
 	"tandem/internal/core/ft"
 )
 
+// # Why does a timer send heartbeats during a long turn?
+//
+// Heartbeats come from the loop, so that a hung copy falls silent. But some work is one indivisible step of the
+// machine, and takes longer than the timeout. A reset unpacks the kernel, and unmaps what the guest's programs had
+// mapped. Other work grows with the guest's memory, such as freezing it for a clone or a snapshot, or hashing all of
+// it. Cutting each into pieces would still miss the next such case. So one rule covers all: while a single turn lasts
+// and its thread uses CPU time, a timer repeats the last heartbeat.
+//
+// The timer does not delay the detection of a stopped process, or of a loop that is blocked in the kernel. An endless
+// loop is found after 10 s. The lease is not renewed by heartbeats, so the timer can delay a failover, but can't let an
+// output leave.
+
 // Heartbeats come from the loop, so that a copy whose loop hangs falls silent. But one turn of the loop can be long
 // without any fault, as when a reset unpacks a kernel or gives back the mappings of many GiB. So while a turn lasts and
 // its thread keeps computing, a timer repeats the last heartbeat with the next counters (ft.SpareBeats).

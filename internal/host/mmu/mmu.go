@@ -2,6 +2,12 @@
 
 // Package mmu lends the host's MMU to translated code: it maps pages of a guest's memory a second time, in the order in which a
 // program of the guest sees them, and leads the faults of that code back to it. See core.MMU, and package direct for what is made of it.
+//
+// # Why is the price of a mapping measured all the time, and not at the start?
+//
+// A process that has just started has few mappings and warm caches. A measurement then would not stand for a guest with
+// thousands of them, so internal/host/mmu times the guest's own mappings. That also adds nothing to the start of a
+// backup. The prices of faults and of removals follow that one figure.
 package mmu
 
 import (

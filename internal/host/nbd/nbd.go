@@ -19,6 +19,16 @@
 //
 // It ends when the store says that a newer epoch has the disk: then this replica
 // has lost its VM, Fenced reports true, and nothing outstanding is ever done.
+//
+// # Why is a discard sent as WRITE_ZEROES?
+//
+// After an NBD trim, a range may read as anything, and differently on each host, so the guest could see two histories.
+// Zeros are the same everywhere, and WRITE_ZEROES without NO_HOLE still lets the server free the space.
+//
+// # Why does block status use a second NBD connection?
+//
+// It needs structured replies, which also change the replies to reads. A separate connection leaves the guest's data
+// path unchanged, and an older store simply refuses the option.
 package nbd
 
 import (

@@ -4,6 +4,18 @@
 //
 // A Network answers what the cluster asks of every kind. A package that has rules of its own for each kind implements Cases, so
 // a new kind does not compile until all of them handle it. The simulations take their cards from Kinds (test/matrix).
+//
+// # Why does tandem add VLAN tags itself?
+//
+// A bridge can do it only with vlan_filtering, which most hosts have off and which changes all its other ports. Tagging
+// in the replica works on any bridge and on the switch. It costs one copy of each sent frame, and only for cards with
+// vlan=.
+//
+// # Where does an unnamed VM's MAC address come from?
+//
+// From the path of its image directory. A random address would change at every start, and one stored in the image would
+// be copied with it. Images from older releases keep the address that they all shared, because cloud-init may have tied
+// the guest's network configuration to it.
 package nic
 
 import (

@@ -12,6 +12,24 @@
 // The offload thread is then active, and polls its queues. To wake it for each frame would cost the
 // guest's thread as much as the system call that it saves. If the guest runs out of work meanwhile, its thread
 // does the next round itself, because the clients are waiting for what is in the queues.
+//
+// # Why does the offload thread poll, and what stays on the guest's thread?
+//
+// Waking a thread costs about as much as the system call that it would take over. So the thread polls, but only while
+// the guest is loaded, which means that many requests queue up, and only if the copy may use a second CPU. It reads and
+// writes the tap, sends the log and receives its acknowledgements, including TLS. Local disks have worker threads
+// anyway. When a loaded guest runs out of work, its thread does the next round itself, because the clients are waiting
+// for the queued answers and the offload thread may be in a pause.
+//
+// With several backups, the primary sends the log to each. A chain, in which one backup passes the log on to the next,
+// would cost the primary nothing. But it would add a network hop to every output, and the loss of the first backup
+// would cut the second one off.
+//
+// It pauses for 100 µs between two rounds. With a pause that starts at 40 µs, the batches are smaller, and a protected
+// Redis answers a tenth fewer requests on two cores.
+//
+// Hashing stays on the guest's thread, because the pages would have to be copied first, which is no faster than hashing
+// them.
 package offload
 
 import (

@@ -22,6 +22,13 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why does the flight recorder run on the primary's host, and why is a ring two files?
+//
+// A follower needs the VM's replica certificate, with which it could also become a backup and take over. So the daemon
+// runs the follower beside the primary, and the client gets only a stream. A replay needs a snapshot to start from, so
+// a ring cannot simply drop old entries. Two overlapping recordings and a rename leave a valid file at every moment,
+// even if the client is killed.
+
 // The flight recorder has two halves. A passive follower beside the primary sends a stream (Flight), and
 // the client writes the stream to a file (FlightFile). The stream has the log without a gap. Between
 // its batches come the pieces of a snapshot: one at first, and for a ring another after each period.

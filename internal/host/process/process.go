@@ -7,6 +7,23 @@
 //	Alone             a VM without a backup, on this terminal
 //
 // What the VM is has been decided before: see VM and Copy.
+//
+// # Why does a primary check the disk's fence but not the switch's?
+//
+// The store and the switch enforce their fences whether the copy knows it or not. Checking (fencedOut) only ends a
+// process that has become useless. A disk's refusal is final, whereas a switch port may be lost and regained. A VM
+// without a disk finds out at its next claim.
+//
+// # Why does booting another kernel cost the backup?
+//
+// The new kernel would have to travel through the log, in an entry that older peers do not know. A new backup receives
+// it with its clone anyway, and until then the guest is only booting. A reset into the same kernel keeps the pair.
+//
+// # Why does console numbering start afresh in each boot's epoch?
+//
+// A diverged copy cannot know what the dead primary printed during the part of the log that the copy could not execute,
+// so any number it continued from might already be taken. Giving each epoch 2^40 byte numbers needs no memory of past
+// output.
 package process
 
 import (

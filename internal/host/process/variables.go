@@ -20,6 +20,14 @@ import (
 	"tandem/internal/machine/x86/flash"
 )
 
+// # Why does the arbiter keep the UEFI variables, and why does no output wait for it?
+//
+// The variables must reach any host that may start the VM, whatever kind of disks it has, and a copy that has lost its
+// claim must not overwrite them. The arbiter has both properties already, and the flash compresses to a few kilobytes.
+// A running pair must survive the loss of the arbiter, so the flash is stored in the background. The price is that the
+// last change is lost if both hosts fail right after it. The primary polls a digest of the flash, because an output for
+// each programmed byte would make firmware crawl.
+
 // VariableStore keeps the flash with a VM's UEFI variables while the VM is off.
 type VariableStore interface {
 	// LoadVariables returns nil if nothing is stored.

@@ -6,6 +6,14 @@
 // It is anonymous memory, which hosts give in huge pages on advice even where
 // shared memory has none (/sys/kernel/mm/transparent_hugepage), until it is
 // mapped twice (share.go). It is zero at first. It is not part of core dumps: it holds the guest's secrets.
+//
+// # Why does guest memory move into a file gradually, and why do images ask for huge pages?
+//
+// Only a file can be mapped twice, and most hosts do not give files huge pages by themselves. Moving each 2 MiB on
+// first use lets tandem collapse it into a huge page, and costs nothing for guests that never use the host's MMU. With
+// thp_anon the guest allocates 16 pages at a time, so a scattered heap needs fewer host mappings and stays within the
+// default limit of 65,530. Shared memory gets huge pages for the same reason: otherwise each new PostgreSQL backend
+// would cost a host fault and a mapping for each page of the database that it touches.
 package ram
 
 import (

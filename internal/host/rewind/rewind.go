@@ -8,6 +8,19 @@
 //	archive ─► Job ── the base's machine and the log, as a recording ──► Replay ──► a snapshot, a recording, or files
 //	            │ ◄── which blocks it is about to use ───────────────────  │
 //	            └───────────► a sparse file for each disk ◄────────────────┘
+//
+// # Why does versions compare bases, although the log lists the blocks that were written?
+//
+// A file's change goes through the journal, which a busy guest writes every second, so that list rules out little. It
+// is also spread over all segments. An inode's time of change only grows, so if it is equal in two bases, the file has
+// not changed between them. A week can therefore be searched by reading a few bases. Only a replay has the content of a
+// write: a database writes far more than its log has.
+//
+// # Why does versions take longer than 30 seconds when it must replay?
+//
+// It then needs the guest's memory, and up to 90 seconds of its execution. Only more frequent bases would shorten that.
+// Bases make up 97 % of a busy archive, so halving a rare wait would add much to what every VM uploads and stores, all
+// day.
 package rewind
 
 import (

@@ -18,6 +18,13 @@
 // The gateway never answers for the guest by itself. The LAN's ARP requests and the daemons' probes go to the guest, and the
 // gateway only rewrites the answers. Those answers are outputs, so the Output Rule keeps an old primary from attracting the
 // address's traffic again. The same holds for the reminders with which a primary keeps announcing the address (reminders.go).
+//
+// # Why are the resolver and the NAT in the replica?
+//
+// In the daemon they would stop with each upgrade, and a guest's packets would be parsed by a TCP/IP stack that runs as
+// root. The kernel's NAT needs forwarding and connection tracking, which a routed card does without. The filter, not
+// the gateway, decides which packets are for the NAT, because a new primary must never reset a connection between two
+// guests.
 package route
 
 import (

@@ -7,6 +7,17 @@
 //
 // Both files take what the replica sends at once, so it never waits for the line. If the spool is full, the log is dropped
 // until the spool is empty again, and a new base follows. The Progress rests on what is read back from the archive (proof.go).
+//
+// # Why does the primary write the archive, and not a backup or a third copy?
+//
+// A VM may have no backup, and a passive follower would cost a third execution. The primary has the log anyway. Backups
+// only keep the part that the archive lacks, so that a failover leaves no gap. The daemon does the compressing and
+// uploading, so a slow line never holds up a replica.
+//
+// # Why is the archive compared with the disks in steps, and not by a base that reads everything?
+//
+// Such a base would hold up all others for hours on a large disk, and write all data to a temporary file. The steps run
+// between bases, and download only checksums.
 package ship
 
 import (

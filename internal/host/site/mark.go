@@ -14,6 +14,17 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why may a VM boot from its backup's disks?
+//
+// Otherwise a power cut that destroys the primary's server would need an operator, although the backup has every write
+// that a client was told of. The price is that the primary must claim a new epoch even when it dismisses its backup.
+//
+// # When is a copy's mark written?
+//
+// A copy writes its mark before it claims an epoch, so the winner's disks are current at the moment it wins. A backup
+// marks its disks as incomplete before it is resynchronized. It adds the primary's claim once it has executed the log
+// up to the point from which outputs wait for its flushes. The design rules say what follows from a mark.
+
 // The mark of a replicated disk, world.DiskMark, is a file beside it, FILE.tandem:
 //
 //	tandem disk 1

@@ -9,6 +9,23 @@
 // The machine's file gets its name last, when all is on stable storage: who finds it has
 // found a snapshot that is whole. It needs nothing else: neither the VM's disks nor its
 // store, nor the host that it was taken on.
+//
+// # Why does a snapshot contain its own copy of the disks?
+//
+// It stays usable when the store is lost, and can be handled as ordinary files. The price is that the backup reads the
+// disk once. The store only keeps overwritten blocks during the copy, which works on any file system or block device,
+// unlike reflinks. A second log entry, Frozen, tells the backup that the stores are ready, so that it need not guess
+// how long to wait.
+//
+// # Why is an export not tar or qcow2?
+//
+// A sparse tar entry needs its map of holes before the data, and qcow2 shifts data as clusters are allocated. In
+// tandem's stream each record carries its disk offset and depends on only one aligned MiB, so unchanged data gives
+// identical bytes. Memory is one uncompressed record, because regular headers in shifting data would defeat
+// deduplication.
+//
+// A stream may be hostile, so import takes no path or disk address from it. Boot files are named by hash and must be in
+// the stream, and disks are always new. The network is kept, so that a recovery is one command; --network overrides it.
 package snapshot
 
 import (

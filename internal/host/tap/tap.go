@@ -18,6 +18,19 @@
 // Nobody fences a tap: the host that it belongs to may be out of reach. That an
 // old primary is silent is the Output Rule's doing, with its lease (design §5,
 // rule 3).
+//
+// # Why is a tap device not fenced?
+//
+// A bridge cannot close a port on another host, and that host may be unreachable. It does not need to: a primary
+// releases output only with a valid lease or after winning a claim (design §5, rule 3). At worst, a frame that was
+// already on its way into the kernel arrives late, which Ethernet has always allowed. A late disk write would do harm,
+// so disks are fenced.
+//
+// # Why does a replica open its own tap device?
+//
+// Passing descriptors from the daemon would need a protocol, and a replica started by hand would work differently.
+// Instead the replica starts with CAP_NET_ADMIN and drops it before the guest's first instruction. Until then it reads
+// the operator's flags, the image's manifest and its keys.
 package tap
 
 import (

@@ -11,6 +11,12 @@
 //
 // Guest time follows real time while the guest computes, and jumps ahead when it is idle. Waiting for a
 // device or a DHCP server that does not exist therefore takes little time.
+//
+// # Why does a trial boot watch the guest only from outside?
+//
+// The trial must show what the unchanged machine does. An injected agent would need a known init system and an
+// unencrypted disk, and could itself be the reason that the machine boots or fails. The price is that some checks can't
+// be made, and the report says which.
 package trial
 
 import (

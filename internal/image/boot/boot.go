@@ -12,6 +12,13 @@
 // one start only (grub-reboot) are therefore passed over, and journals are not replayed, as boot loaders don't.
 //
 // Sources: the GRUB manual; the Boot Loader Specification and loader.conf(5); SYSLINUX's documentation.
+//
+// # Why is GRUB's configuration executed instead of searched?
+//
+// It is a script. Saved entries, fallbacks and submenus depend on variables and conditions, so a search could boot a
+// different kernel than the machine itself would. Where tandem chooses the kernel itself, on RISC-V disks and on disks
+// without a usable boot entry, the same parsers look up that kernel's first entry instead, because the boot loader
+// might never reach it.
 package boot
 
 import (

@@ -10,6 +10,28 @@
 //
 // Whatever can fail without the data comes before the stop. The guest gets the Compose file as the user wrote it, if that can work there.
 // What must differ in the guest, such as a path, goes into an override file.
+//
+// # Why is a Compose project checked on a copy of the disk?
+//
+// The check must come before the old stack is stopped, so the disk is not finished yet. With a copy, the data is then
+// written at the host's speed, and no container or identity of Docker's stays in the image.
+//
+// # Why does a move both follow the containers and compare them?
+//
+// Only Docker knows what a Compose file makes, so the last word is a comparison of docker inspect, in which every field
+// counts unless a short list excuses it. But that needs the guest's Docker, which a dry run lacks, and it can only show
+// a difference. So a table first turns the containers' settings into one more Compose document, and the project is read
+// again with it. All later steps then have one source. A key that the table lacks is not lost in silence: the
+// comparison shows it.
+//
+// The guest could get containers that are made directly from docker inspect. They would be equal, but the first docker
+// compose up would replace them with those of the files.
+//
+// # Why does a guest run docker compose up only once?
+//
+// up applies edits that nobody has finished, repeats jobs, starts what was stopped on purpose, and fails as a whole for
+// one missing image. Restart policies alone would leave containers without one down after a power cut, so the guest
+// notes which were running, and starts those.
 package compose
 
 import (

@@ -1,6 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package container builds a guest image from a container image, with Debian's kernel.
+//
+// # Why is a container's init a shell script?
+//
+// A container image needs only a few mounts, an address, and something to start its program and report the exit code.
+// busybox does all that and is in the initrd anyway, whereas a program of our own would have to be cross-compiled or
+// checked in as a binary. Both live in /.tandem, so they hide nothing. The program's path is resolved at build time,
+// because busybox would prefer its own commands.
 package container
 
 import (

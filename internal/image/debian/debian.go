@@ -24,6 +24,29 @@
 //
 // An image is a function of the archive's release and the options: the same
 // inputs give the same bytes.
+//
+// # Why do package scripts run in a VM, and why is the result cached as a tree?
+//
+// The scripts are programs for the guest's CPU. Time in that VM is a count of steps, so the result does not depend on
+// the host; only entropy is real, because scripts generate keys. Images that differ only in name, users, keys or size
+// share the cached tree, and the disk written from it is reproducible.
+//
+// # Why is a server configured in layers?
+//
+// The base system and its initrd take most of a build, and are the same for all servers. Further packages are unpacked
+// onto its cached tree, and only their scripts and the triggers that they pull are run. Docker is a layer of its own.
+//
+// # Why does a server have GRUB's tools, but no GRUB and no cloud-init?
+//
+// /etc/default/grub and update-grub are what Debian's documentation tells people to use, and tandem already reads their
+// result. A direct boot also lets --append give an address or an older kernel from outside, when the guest can't be
+// reached. cloud-init would add Python to every boot, for what two short scripts do.
+//
+// # Why are kernel modules stripped, when that taints the guest's kernel?
+//
+// Most of a module's bytes are debug symbols, which the guest would have to copy and hash before it can mount its disk.
+// Stripping invalidates the signature, hence the taint. To avoid it, boot your own kernel and initrd with tandem run
+// --kernel.
 package debian
 
 import (

@@ -8,6 +8,18 @@
 //	image/overlay2/layerdb/sha256/CHAIN         a layer on top of certain others
 //	overlay2/CHAIN/diff                         its files
 //	volumes/NAME/_data, volumes/metadata.db     a volume's files, and its labels
+//
+// # Why does the build write Docker's directory itself?
+//
+// docker load in a guest is slow, would run in every VM of the image, and forgets the digests by which many projects
+// name their images. The format of the overlay2 driver is small, and later releases of Docker must still read it. The
+// guest's daemon.json names that driver, and the build lets the guest's Docker start containers from the result.
+//
+// # Why does the guest move a container's own files into place?
+//
+// A committed image would have another name and ID than the one in the Compose file, and would keep old data under
+// every later container. The files are written as an upper directory of overlayfs instead, which the guest renames into
+// the container that Compose has created. That costs no time, and the container is what it was before.
 package dockerstore
 
 import (

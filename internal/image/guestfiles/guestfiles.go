@@ -12,6 +12,16 @@
 //
 // The server begins with a Greeting. Each request is a line of JSON, and so is each answer, after which its files follow as further
 // lines, and then its bytes. A line with only an "error" ends the connection.
+//
+// # Why does one process serve all files of a moment?
+//
+// The disks are hostile, so only a confined process parses them. It answers four requests: stat, list, ranges and read.
+// Listings, copies, tars, diffs, the mount and the dashboard are clients of those, and trust no answer. That process
+// gets blocks from the archive without storing them, so a file may be larger than the local drive.
+//
+// # Why does tandem write tar headers itself?
+//
+// Go's archive/tar reads sparse files but can't write them, and a database's files often have holes.
 package guestfiles
 
 import (

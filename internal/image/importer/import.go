@@ -1,6 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package importer builds a guest image from the disks and the description of a machine that ran elsewhere.
+//
+// # Why does the import refuse a base with a snapshot beside it, instead of following the chain?
+//
+// The files do not say which overlay is current: a chain can fork, and a consolidation can leave an old overlay behind.
+// Only the description or the operator knows. An overlay that is not named like a snapshot is usually a linked clone,
+// whose base is a template that people do want to import, so it is only listed.
+//
+// # Why are an imported machine's missing drivers added to its initrd?
+//
+// Writing to the guest's file systems would need a driver for each, and could damage them. Linux unpacks a second
+// archive over the first, so the disk stays untouched.
+//
+// # Why do only some imported machines boot through firmware?
+//
+// A direct boot is faster, has its console on the serial port, and is the only one to which --fix can add. But the
+// reader only imitates boot loaders. So it notes whatever it meets and does not understand, and such a machine gets
+// firmware. The choice is made once, at the import.
 package importer
 
 import (

@@ -2,6 +2,13 @@
 
 // Package origin reads from the machine that a Compose project comes from, which is this host or one that ssh reaches: its files, its
 // jobs, and what its Docker knows. It changes nothing there, except that it stops and starts containers.
+//
+// # Why does a move not stop the unit that runs the stack?
+//
+// Stopping a unit runs its ExecStop, which is often docker compose down. Starting it again after a failed build runs
+// docker compose up, which replaces the containers that differ from the files. Both delete data. So tandem uses only
+// docker stop and docker start, and refuses while a unit would react to them. The remedy is an edit and systemctl
+// daemon-reload, which causes no outage.
 package origin
 
 import (

@@ -8,6 +8,23 @@
 // Both sides of each comparison come from the archive. So the guest reads and hashes nothing, and cannot lie about the result, and
 // nothing is overwritten that the moment of the undo lacks, also when the work is resumed later.
 // The guest only runs helper.pl, which builds each file beside its place and renames it.
+//
+// # Why does put-back compare two moments of the archive, and not the guest's files?
+//
+// Hashing a large share inside the guest would slow its service for hours, and a guest that was attacked can lie. The
+// archive's inodes show which files are untouched. Reading the present from the archive also proves, before the first
+// write, that the moment for undoing exists. The price is up to three replays.
+//
+// # Why does a resumed put-back leave newer files alone?
+//
+// One moment must undo the whole task, and that moment lacks what users have saved since. So the task replaces only
+// what is unchanged since then. Repeating the command takes back the rest, with an undo of its own.
+//
+// # Why is the guest's part of put-back written in Perl?
+//
+// perl-base is essential in Debian, and can make any system call, so the guest needs no further package and we ship no
+// program for each architecture. tar overwrites in place, so a full disk leaves half a file. A shell script can't keep
+// a share's users from redirecting root's writes with symbolic links.
 package putback
 
 import (

@@ -7,6 +7,16 @@
 //	interrupt ◄─────────── FIS (fis.go), and data copied to the command's buffers
 //
 // Sources: Serial ATA AHCI 1.3.1 and Serial ATA 3.0.
+//
+// # Why is the CD-ROM drive on AHCI, and not on virtio-scsi?
+//
+// An installer must read its own disc before anyone can give it a driver. Every firmware and operating system has one
+// for AHCI, and a Q35 board has that controller anyway.
+//
+// # Why does each NVMe and SATA disk have a controller of its own?
+//
+// Then every slot is one device with its own state and interrupts, as with virtio. A reset of one controller can't
+// disturb another disk, and no slot's place depends on what the others hold.
 package ahci
 
 import (

@@ -6,6 +6,16 @@
 // Nothing here resets a machine. That is a policy, which the primary applies by logging an
 // ordinary reset. The Monitor is part of the machine's state, so a backup that takes over knows of
 // a crash and of the crashes before it.
+//
+// # Why does the primary reset a crashed guest, and not the machine itself?
+//
+// The machine only records the crash. If it also reset itself, the policy would be part of its state, and changing the
+// policy would need a new kind of log entry. The primary logs an ordinary reset instead. The time of the crash and the
+// number of crashes in a row are in the machine's state, so a backup that takes over waits just as long.
+//
+// The x86-64 watchdog is described by ACPI's WDAT table, because Debian's cloud and generic kernels both have its
+// driver and it takes three registers and no PCI slot. Images load the driver but do not feed the watchdog. That would
+// wake an idle guest, and only the guest's owner knows how long it may stall.
 package crash
 
 import (

@@ -13,6 +13,15 @@
 // cache of decoded instructions or of translations is ever older than memory,
 // whatever the guest stores and wherever a device writes (design: no cache of
 // ours is visible to the guest).
+//
+// # Why is only a part of memory hashed each time, and why with XXH64?
+//
+// Hashing all of RAM for every Hash entry would leave the guest no time to run. A budget bounds the cost, and a sweep
+// checks every page eventually. Each hash write-protects the pages that it covers, which costs a server host page
+// faults, and each output already proves that the backup is at the same step. So there is one hash a second, and none
+// while nobody reads the log. The reference has the resulting times.
+//
+// The hashes detect accidents between copies that trust each other, so they need only be fast and equal on every host.
 package mem
 
 import (

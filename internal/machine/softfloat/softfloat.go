@@ -21,6 +21,12 @@
 // Flags accumulate as in the fflags CSR: an operation only ever sets them.
 // Once NX is set the host's own arithmetic gives most results; host.go argues
 // why that can't be told apart.
+//
+// # Why is floating point computed in integers?
+//
+// All copies must agree in every bit and flag, and CPUs and compilers differ in NaN payloads, tininess, fused
+// operations and conversions. So integer code defines the result. internal/machine/softfloat/host.go shows when the
+// host's result can be used instead.
 package softfloat
 
 import "math/bits"

@@ -10,6 +10,11 @@
 //	Watch    of a machine: which translations were made from a page of RAM, or lead to it
 //	Set      of a processor: the address spaces that it was in last
 //	Context  of an address space, seen with one privilege
+//
+// # Why does the kernel's TLB survive a change of address space?
+//
+// Kernels give all root page tables the same upper half. If the old and new halves are equal when satp changes, the
+// supervisor's translations stay valid, so starting and ending processes costs the kernel none of them.
 package tlb
 
 import (

@@ -20,6 +20,10 @@
 //
 // Registers: National Semiconductor PC16550D data sheet, §8. Each is one byte;
 // wider accesses reach the same byte, as in QEMU.
+//
+// # Why does the UART's transmit interrupt end when it is claimed?
+//
+// The data sheet keeps it raised until IIR is read, but QEMU raises it once, and guests such as older xv6 rely on that.
 package uart
 
 import (

@@ -10,6 +10,16 @@ import (
 	"tandem/internal/core/history"
 )
 
+// # Why does pruning trust the time of an upload, and no signature?
+//
+// Whoever takes over the cluster has every key that it has. The time of an upload is the one thing that they can't
+// choose. So an object may replace another only once its upload is older than the retention.
+//
+// # Why does an object that was uploaded in parts count as new, instead of being ignored?
+//
+// Tools that copy an archive upload large objects in parts, and some servers give every object such an ETag. Hiding
+// those would lose archives. An object that counts as new can only make pruning keep more.
+
 // Whoever can add objects can give them any name and, with the key, any content. So an object is a reason to delete another only
 // once it is settled: both its name and its upload are older than the time for which every moment is kept. Until then it can only
 // make pruning keep more.

@@ -9,6 +9,23 @@
 //
 //	loop ──Submit──► overlap.Queue ──► workers ──► done ──Poll──► loop
 //	                                      └── wake ──────────────►
+//
+// # Why does disk I/O use threads instead of io_uring?
+//
+// A flush blocks, so io_uring passes it to kernel threads anyway, and threads were faster for small writes with
+// flushes. General use of io_uring would also open a way around the replicas' seccomp filter.
+//
+// # Why is a disk's first sector recorded in an extended attribute?
+//
+// A file that starts like qcow2 is either an operator's mistake or something that the guest wrote to its own disk, and
+// the bytes do not tell which. So the hash of such a header is recorded before the guest writes it. A plain "this file
+// is raw" mark would also let through an image that was later copied over the file.
+//
+// # Why do writes fail when a disk's file is replaced?
+//
+// The next start opens the path, so a write to the old file would be acknowledged and then lost. Switching to the new
+// file would change the data under the guest's caches. Reads continue, so that the data can be rescued. Block devices
+// are exempt, because they keep their data under any name.
 package filedisk
 
 import (

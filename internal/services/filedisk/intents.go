@@ -20,6 +20,12 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why does a resynchronization use a write-intent bitmap, and not the checksums?
+//
+// The checksums that are written just before a crash can't be trusted, and comparing them all takes time in proportion
+// to the disk. The bitmap costs one small synchronous write when a 1 MiB region is first written after a few idle
+// seconds. Both copies clear it by the same rule, from the flushes that they see, so the log format is unchanged.
+
 // IntentsSuffix ends the name of the file that holds a disk's write-intent bitmap. The file has an
 // intentsHeader, and from intentsOffset on one bit for each region of the disk. A region's bit is
 // on stable storage before the region is written. A file that is missing or damaged counts as one

@@ -14,6 +14,12 @@ import (
 	"tandem/internal/machine/event"
 )
 
+// # Why does a SCSI reservation try the keys of older epochs?
+//
+// Asking a device who holds its reservation needs CAP_SYS_RAWIO, which a sandboxed replica lacks. Preempting needs the
+// current key and fails with any other, so a new epoch tries the earlier ones, latest first. This is also an atomic
+// comparison: an old epoch that arrives late cannot take the device from a newer one.
+
 // A block device that several hosts reach is fenced by persistent reservations (SPC-4
 // §5.13, linux/pr.h): the device itself refuses the writes of all hosts but one.
 //
@@ -45,7 +51,7 @@ func NewKey(vm string, epoch event.Epoch) Key {
 
 // ErrFenced says that a device is reserved, and not for an older epoch.
 var ErrFenced = errors.New("the device is reserved by a newer epoch of the VM, or by something else: " +
-	"'sg_persist -r DEVICE' shows the key, and docs/guide/storage.md says how to free the device")
+	"'sg_persist -r DEVICE' shows the key, and docs/data/shared-storage.md says how to free the device")
 
 var errNoReservations = errors.New("the device does not support persistent reservations, which tandem needs to fence an old primary: " +
 	"use a whole disk that supports them, or serve this one with tandem store")

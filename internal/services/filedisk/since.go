@@ -12,6 +12,20 @@ import (
 	"tandem/internal/core/world/changes"
 )
 
+// # How does the first base after a start know what has changed?
+//
+// The archive's log can't say: it may lack the last seconds before a crash, and a restored snapshot or a stale copy
+// changes the disk behind its back. The write-intent bitmap can't either, because it forgets a write after seconds, and
+// is not kept at all without a pairing. So each copy of a replicated disk has a second bitmap in the same file, of the
+// regions that were written since a base whose name it stores. One rule covers a clean stop, a crash, a rewind and a
+// resynchronization. Whatever makes the first bitmap invalid does so for the second, and a name that is not that of the
+// newest base means that all data is read.
+//
+// The price is one sync for the first write to each region after a base. It is shared with the first bitmap's where
+// that needs one too.
+//
+// A shared disk is still read in full. Other hosts and programs can write to it, and nothing records that.
+
 // The file of a write-intent bitmap holds a second bitmap: the regions that were written since the newest base of the
 // VM's archive. It follows the same rule, and shares the first one's syncs, so it is true after a crash too.
 //

@@ -17,6 +17,13 @@ import (
 	"tandem/internal/core/world/checksum"
 )
 
+// # Why is there a checksum for each sector, instead of one for each settled region?
+//
+// A region's checksum would have to be computed by reading the region back, which blesses whatever damage it has by
+// then, and a busy region would never have one. A sector's checksum is computed from the data that the guest writes,
+// and any read can be checked against it. It needs no sync of its own, because the bitmap says where it may be stale
+// after a crash.
+
 // SumsSuffix ends the name of the sparse file that holds the checksums of a Tracked disk. It begins with
 // sumsMagic and the time at which the disk's file was last modified when it was closed. The checksum of each
 // sector follows from sumsOffset on.

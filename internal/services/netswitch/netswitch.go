@@ -80,6 +80,21 @@
 //	10  u16  its TCP port
 //
 // A reach for 0.0.0.0, port 0, is a ping: the switch answers with status 0 and hangs up.
+//
+// # Why does the switch terminate connections and keep frames?
+//
+// Frames that the dead primary had not logged, or that arrived while no copy was live, are lost. Linux retransmits
+// after 200 ms at the earliest and then backs off, which can double the outage. The switch outlives both copies, so its
+// own TCP stack can retransmit sooner, and it can give the unlogged frames to the new primary; a duplicate does no
+// harm. The stack also provides DHCP, DNS and NAT without root. A backup has no port, because opening one with the new
+// epoch is what fences the old port.
+//
+// # How does the switch know who owns an address?
+//
+// From its lease file, and by asking, because the file may be lost and some guests have static addresses. An address
+// moves to another VM only if its old owner is silent; otherwise one forged ARP packet could steal a neighbour's
+// connections. Each tandem run is a new VM to the switch, so that starting one twice by mistake does not lock out the
+// first.
 package netswitch
 
 import (

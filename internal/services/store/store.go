@@ -35,6 +35,19 @@
 //
 // With TLS clients must start it before anything else, and show a certificate of
 // the same CA. Without, the listener decides who may connect.
+//
+// # Why does tandem have its own NBD server and client?
+//
+// For fencing. The server must close and drain the connections of older epochs before it accepts a newer epoch's first
+// write, and must remember the epoch across restarts. Other NBD servers cannot do that. The protocol is standard, so
+// any NBD client can read a disk; only the export name carries more, as NAME@EPOCH.TRY. The try number does the same
+// job within an epoch: after a reconnect, a write left in the server must not land after the client's next write.
+//
+// # Why does a store reserve a disk for a VM that is off?
+//
+// Epochs order the copies of one VM, not different VMs. Another VM with a higher epoch would lock the first one out and
+// overwrite its data, so the store records the owner. Only the cluster or an operator can tell that a disk was given
+// up.
 package store
 
 import (

@@ -8,7 +8,18 @@
 //
 // The stream has no state that outlives a connection, so a viewer follows a failover by connecting
 // to the new primary. The Hub sends an update only when asked, so a slow viewer skips pictures and
-// an absent one costs nothing. docs/reference/api.md specifies the stream.
+// an absent one costs nothing. docs/internals/formats.md specifies the stream.
+//
+// # Why does a picture of the screen wait for the backup?
+//
+// A person who reads "installation complete" acts on it, so a picture is an output. The machine does not emit pictures,
+// because then the log would depend on who watches. The primary draws one on request, logs a Clock entry at that step,
+// and shows the picture when the backup has acknowledged that entry.
+//
+// # Why compare pictures, instead of tracking writes to video memory?
+//
+// Tracking would slow down every guest that draws, and would miss changes of the palette, the font and the mode.
+// Comparing costs nothing while nobody watches, and runs outside the guest's thread.
 package viewer
 
 import (

@@ -6,6 +6,13 @@
 //
 // Each client has a viewer.Session of its own. The Session follows the VM to a new primary, so the
 // client's connection outlives failovers and migrations.
+//
+// # Why doesn't the replica speak VNC?
+//
+// A VNC connection has state: a pixel format, a size and a compression dictionary. It would be lost with the primary.
+// So the replica sends a simple stream that any connection can start afresh, and tandem screen keeps the client's
+// state. That also keeps the parser of a network protocol out of the replica, and lets the dashboard draw the stream in
+// a few lines.
 package vnc
 
 import (

@@ -2,6 +2,18 @@
 
 // Package access serves the API to other machines, keeps its tokens, and decides which requests reach the inside of a guest,
 // or anything outside a token's scope.
+//
+// # Why are API tokens checked against cached records?
+//
+// Each node keeps all records in memory and follows changes. So requests put no load on etcd, and the dashboard can
+// still explain an etcd outage. The price is that during such an outage a node accepts a token that was revoked
+// elsewhere. Expired tokens are always refused.
+//
+// # Why does a token for some VMs need --image?
+//
+// An image can be an imported server with all its data, or the live disk of tandem run. A tenant who may boot any image
+// could read those. For the same reason such a token names no disk in a store: the daemon can't tell whose an export is
+// once its VM is deleted, while a replicated disk stays in a directory with its VM's name.
 package access
 
 import (

@@ -24,6 +24,18 @@ import (
 	"tandem/internal/services/archive"
 )
 
+// # Why does a rewind in place not read the whole disk?
+//
+// That would take hours for terabytes. The sums in two bases show which blocks differ, and the log names all later
+// writes. The primary reports its last entry when it stops, which proves that this log is complete. Without that proof,
+// the disk is read.
+//
+// # Why does a rewind read small disks, and trust large ones?
+//
+// No log shows what a drive has damaged. Reading 1 GiB takes seconds, but reading a large disk would undo the point of
+// a rewind in place. So a large disk is read only if a verification has found damage, and the result says when it was
+// not.
+
 // patching is the part of a rewind in place that finds the blocks in which the VM's disks differ from the moment. It implements disks.Patch.
 //
 // The rule: the patch has every block that may differ, because any other block keeps its present contents. For a running VM,

@@ -1,6 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package bootfiles finds what a VM boots, pins it by hash, and keeps a copy of it on every host.
+//
+// # Why are boot files pinned by hash?
+//
+// A name can mean different images on two hosts, or on two days. Copying by name could overwrite somebody's work, and
+// booting by name could start a kernel that does not match the disk. All hosts fetch the files when the VM is created,
+// because the host that has the image may be the one that fails. The image's disk is not pinned, because tandem run
+// writes to it and the cluster needs it only once.
+//
+// # Why does each host have its own copy of an ISO image?
+//
+// A copy on every host needs no shared storage, and survives the host that had the file. Images are kept apart from the
+// boot files, because a sandboxed replica must be allowed the whole directory at its start, and the boot files include
+// other VMs' cloud-init seeds. If an image is missing at a failover, the guest gets read errors: a lost disc must not
+// keep a VM down.
+//
+// # Why does the daemon refuse a kernel that the replicas' user cannot read?
+//
+// The daemon runs as root, and copies the file to where replicas can read it. Without the check, an API token could
+// hand any file on a host to a guest as its initrd.
 package bootfiles
 
 import (

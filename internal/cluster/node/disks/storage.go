@@ -23,6 +23,29 @@
 // A host deletes a copy only for a reason that whyUnneeded lists, and never while its replica has the file open. Either an operator
 // has asked for it and no VM keeps the disk, or the copy is the target of an abandoned move, or it is a stale copy that cannot
 // be newer than the current copies on at least two running hosts.
+//
+// # Why is a new VM's second disk not filled from the image?
+//
+// The other server would have to fetch the same bytes first, and the two disks would need a second way to become a
+// pair. Sending to a blank disk without a comparison also serves clones, restores and replaced servers.
+//
+// # How does tandem know that a copy must be set aside?
+//
+// An ordinary failover leaves a stale copy whose extra writes no client has seen acknowledged. Only an operator's
+// override can leave more than that. So each override is recorded with the VM, and a copy from before it is kept if it
+// is not the one that the VM continued from. Comparing the disks could not tell the two cases apart.
+//
+// # Why does a server write the progress of its disks to etcd every ten seconds?
+//
+// After a power cut of both servers, each copy's mark names the current claim, and the VM may start from either alone.
+// If one of them was rolled back meanwhile, only etcd can show that, because the other server may still be off. So a
+// longer period would hide longer rollbacks. The write is cheap instead: it names only the disks that were written, and
+// a witness adds it to etcd's log but not to its guard.
+//
+// # Why does an evacuation copy a stopped VM's disks without taking an epoch?
+//
+// A new epoch would make every other copy stale, and so reduce redundancy while a host is being emptied. Nothing writes
+// to a VM's disks without a new epoch, so a copy is current if the claim is the same before and after it is made.
 package disks
 
 import (

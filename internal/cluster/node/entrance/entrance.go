@@ -6,6 +6,12 @@
 //
 // An entrance does not need to know which copy is the primary. It sends each packet to all servers with a copy, and only the
 // primary's tap takes it. So it needs no quorum, and can't be wrong during a failover.
+//
+// # Why is the daemon the entrance, and not the backup?
+//
+// After a move the old server has no copy for a while, or never again, and that is just when the network still delivers
+// there. The tunnel is the daemons' TLS connection, because VXLAN has no authentication, and a tunnel of datagrams
+// would cost the guest some of its MTU.
 package entrance
 
 import (

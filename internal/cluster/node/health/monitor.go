@@ -1,6 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package health makes a daemon's checks of what VMs depend on, and records outages. Package judge draws the conclusions.
+//
+// # Why does every host check the stores and switches?
+//
+// A failover needs them from the backup's host, which has no connection to them beforehand. Each host publishes its
+// results with its heartbeat, so they disappear with a lost host and all hosts derive the same status. No failover
+// depends on these checks, so a wrong result cannot stop a VM.
+//
+// A VM on a healthy store is still protected, because that word means that it survives the loss of either host, and
+// scripts rely on the exit code. The status names the store's machine as a dependency instead.
 package health
 
 import (

@@ -6,6 +6,12 @@
 // machine keys depend on neither. As with SSH, each machine makes its own key and the others pin it. A key lasts until its
 // machine is removed or joins with a token again, so it survives rotations, and also cluster leave and cluster init. A key
 // authorizes only the roll call, and the request for a certificate with which a machine returns to its cluster.
+//
+// # Why does each machine have a key beside its certificate?
+//
+// A rotation replaces certificates in order to shut somebody out, and needs the records for that. A machine that was
+// away looks the same as one that was shut out, so only something that no rotation touches can tell them apart. The
+// price is that a stolen key must be revoked, and does not expire.
 package keyring
 
 import (

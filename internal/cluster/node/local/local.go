@@ -2,6 +2,11 @@
 
 // Package local is what all parts of the daemon share on its own host: the options, the directories and their
 // files, the user that replicas run as, and the goroutines.
+//
+// # Why is a VM's user ID random?
+//
+// The owner of the VM's directories records it, so there is no table that could be lost or fill up, and a drive from
+// another host is very unlikely to bring an ID that is in use.
 package local
 
 import (

@@ -15,6 +15,12 @@ import (
 	"tandem/internal/cluster/observe"
 )
 
+// # Why can machines that were declared dead still form a quorum?
+//
+// Two of three voters that return together cannot tell whether the third is off or was told to continue alone. Always
+// waiting for the third would end the automatic start after a power cut. So a server waits for an operator only if it
+// has seen the other server depend on its vote.
+
 // loadDependents reads the cluster.Dependents that an earlier daemon has stored.
 func loadDependents(state string) (d cluster.Dependents) {
 	if b, err := os.ReadFile(filepath.Join(state, local.DependentsFile)); err == nil {

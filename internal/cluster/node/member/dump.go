@@ -23,6 +23,12 @@ import (
 	"tandem/internal/cluster/split"
 )
 
+// # Why does a server without a vote continue from a dump of the records?
+//
+// etcd can make a voter its only member, but not a learner, and a server that is rejoining has no log at all for a
+// moment. A dump covers both, and also lets the status name the VMs after a boot. A voter keeps its log, because that
+// is quicker and keeps etcd's revisions.
+
 // This file stores what a machine must know when etcd can't tell it: the keyring and, on a server, a dump of the records. The
 // status lists the VMs from the dump, and a server that has no vote or no log continues alone from it.
 

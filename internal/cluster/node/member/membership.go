@@ -3,6 +3,27 @@
 // Package member makes this host a member of its cluster, and keeps it one. It joins the cluster, manages the certificates, and
 // runs this host's member of the embedded etcd.
 // Package forks decides which history that member is started in.
+//
+// # Why is a metered witness a setting?
+//
+// Most of its traffic is probes of its links, and etcd's heartbeats. As etcd's leader, it also takes part in every
+// read. A leader on a server with rarer heartbeats removes most of that, but then a failover can have to wait for an
+// election.
+//
+// # Why do four hosts have three voters, and two hosts one?
+//
+// Four voters tolerate one failure, as three do. Three voters and a spare are back at full strength a minute after one
+// is lost, which is longer than a small host's reboot and shorter than a repair. The spare is an etcd learner, so it
+// has the data already. It is promoted before the dead voter is removed, and a silent member is removed only when it
+// endangers the quorum. Two voters tolerate no failure, and losing one blocks every join. So two hosts both vote only
+// once they have a tie-breaker and a VM with fault tolerance. Each then has every claim, and neither can start a VM
+// without the other.
+//
+// # Why does etcd's leader change when a daemon starts?
+//
+// A leader remembers how much of the log each member has, and a member that has less panics at the first heartbeat. A
+// machine cannot tell that it was restored from a backup, so it always asks for a handover first: a new leader asks
+// each member how much it has. If a start fails all the same, the next one replaces the member with an empty one.
 package member
 
 import (

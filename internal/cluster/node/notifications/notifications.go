@@ -1,6 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package notifications is a daemon's part in notifying the operator of failovers and outages.
+//
+// # Why does every machine send its own heartbeat?
+//
+// Taking turns would need a write to etcd for each turn, and would leave a gap when the sender dies. The outside
+// service does not mind three requests instead of one.
 package notifications
 
 import (

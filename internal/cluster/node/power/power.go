@@ -4,6 +4,12 @@
 //
 // For a power cut, all guests are shut down in order (shutdown.go), and a record in etcd has them started in order once a
 // server has booted (start.go). For the reboot of one host, its VMs move away if they can (reboot.go).
+//
+// # Why do VMs stay switched on during cluster shutdown?
+//
+// A guest that has powered off by itself is not started again, so one record of the shutdown is enough to hold the VMs
+// and to remember them. The records of the VMs do not change, and the provider sees no drift. A server's boot ends the
+// shutdown, because that shows that the power is back.
 package power
 
 import (

@@ -1,6 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package processes starts, watches and ends the replicas on this host. They outlive the daemon: see package node.
+//
+// # Why does a daemon start replicas from its own program, and not from the program file?
+//
+// Between installing another version and restarting the daemon, the two differ. An older program may not know a
+// setting, and a newer one would boot a machine version that the cluster did not plan for.
 package processes
 
 import (

@@ -4,6 +4,11 @@
 //
 // Package fork makes the decisions about safety, and forecasts their outcome. This package then brings the VMs back. Each step can be
 // repeated, so running the command again finishes a run that a crash has interrupted.
+//
+// # Why does cluster dead --yes not boot from stale disks?
+//
+// Scripts have used it to let waiting copies continue, and to wait for the other server otherwise. Only the question on
+// a terminal, or --from-stale, accepts that loss.
 package rescue
 
 import (

@@ -1,6 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package snapshots takes, lists, copies, exports and deletes the snapshots of a cluster's VMs.
+//
+// # Why are deleted snapshots recorded in etcd, but not existing ones?
+//
+// The files on the hosts say which snapshots exist. So files from older releases or copied in by hand need no record,
+// and losing etcd loses no snapshot. Only a deletion leaves no trace in the files, and a host that was down would copy
+// the snapshot back. The deletion's record stays until every host has confirmed it. Each host also publishes a list of
+// its snapshots, but only so that cluster remove can say what a host that is down would take with it.
+//
+// # Who makes a snapshot's second copy?
+//
+// The host that has the snapshot asks another to fetch it. Because one host decides, two hosts never both make the
+// copy. Because the receiver pulls, it can refuse for lack of space before any data moves. A silent host's copy still
+// counts for five minutes, or every reboot would create third copies. Extra copies are never trimmed, because that
+// could delete the last one.
 package snapshots
 
 import (

@@ -14,6 +14,17 @@
 // not both. A host may still be in the middle of a phase when another host takes over, so a phase that writes a VM's data must
 // also fence older attempts, as package disks does with epochs. After a rollback of the records, a task is dropped without being
 // undone, because it may have ended long ago.
+//
+// # Why does a task repeat its phase after a crash?
+//
+// A phase that can be repeated needs no journal of its own, and one test can interrupt all of them. A restore commits
+// when it stops the VM, because the guest's memory is lost then; all that needs space on the host comes before that. A
+// move, and the copying of a VM's disks, also keep their older records in etcd, because daemons of 0.5 plan by those.
+//
+// # Why is a conflicting task refused, and not queued?
+//
+// A restore that starts an hour after it was asked for destroys data that its operator never saw. For the same reason,
+// a task whose daemon was away for ten minutes is undone if that is still possible.
 package tasks
 
 import (

@@ -25,6 +25,11 @@ import (
 	"tandem/internal/cluster/specs"
 )
 
+// # Why does a VM restored from a cluster backup skip 1000 epochs?
+//
+// Switches and stores remember a VM's latest epoch and lock out older ones. The backup file cannot know how many
+// failovers came after it was written.
+
 // A cluster's backup is a file from which another cluster can create the same VMs with the same disks. It has no certificates,
 // because the new cluster makes its own. Epochs continue where they were, because switches and devices remember them. A store
 // reserves a disk for the VM of the old cluster, so a restore frees it. The store refuses that while the old VM is still

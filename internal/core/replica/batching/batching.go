@@ -14,6 +14,25 @@
 // on it. Each UDP datagram is a request, and any datagram that is sent answers one. A disk completion waits until
 // the guest makes its next disk request. The estimate is too high when inputs need no answer. So it is reset when
 // the guest goes idle, and requests that stay unanswered for a whole period are forgotten.
+//
+// # Why does the replica decide what is batched, and not the network card?
+//
+// Whatever a device decides is part of a machine version for ever. The step at which an input arrives is in the log
+// anyway, so the replica can hold inputs back by any rule, for all machine versions. Only the interrupt for transmitted
+// frames needed a new version, because no input causes it.
+//
+// The replica also decides when a loaded guest's network card is muted and polled, with log entries (from machine
+// version 13). The frames of one slice then leave together, without an exit or an output mark for each. They would have
+// waited for the end of the slice anyway. Only the guest's ring says that a card is muted, so a copy that takes over in
+// that state finds out by itself.
+//
+// The rule counts unanswered connections rather than frames per second. A rate cannot tell one fast client, who must
+// not wait, from twenty slow ones, who lose nothing by waiting. Counting frames fails because many answers have more
+// than one. UDP is the exception: a resolver sends all its queries from one port, so each datagram counts.
+//
+// A special case on this path is kept only if it gains 5 % in a paired run. These gain less: delaying log entries so
+// that they share a message, polling the channel less often, and serving the channels of several backups from another
+// thread.
 package batching
 
 import (

@@ -37,6 +37,38 @@
 // translation serves all address spaces. They live as long as the page's bytes do
 // not change. An instruction that ends in the next page is a region of its own, to
 // which the jump cache alone leads: it depends on both.
+//
+// # Why may translated code use the host's floating point?
+//
+// The differences from RISC-V are few, and are tested against internal/machine/softfloat in every mode. Translated code
+// corrects NaN payloads, and exits for the rest (saturation, fmin and fmax, the RMM rounding mode, tiny results on
+// ARM64) before it raises a wrong flag. A block uses floating-point registers only while mstatus.FS is Dirty, so it
+// need not record writes to them. Linux leaves FS Clean until the first write, so a loop that is often refused gets a
+// second translation with finer checks.
+//
+// # Why are eight guest registers pinned to host registers?
+//
+// Every region expects sp, s0 and a0 to a5 in the same host registers, so regions can be linked in any order without
+// moves. A large inner loop is a region of its own and may use another assignment. There is no allocation within a
+// block, which mainly hurts hash functions with many live values. ARM64 hosts have room for nineteen guest registers.
+//
+// # Why are there two ways to look up a page?
+//
+// Remembering the last page of each base register takes the TLB's chain of dependent loads off the critical path, and
+// ARM64 hosts do so for all accesses. But every second heap access goes to another page, and on x86-64 hosts the
+// mispredicted branch costs more than the lookup, so they do it only for the stack.
+//
+// # Why do rare paths share code?
+//
+// Separate code for every TLB miss and exit would make up two thirds of the output, and most of it would never run.
+// Programs such as compilers are limited by translation time and cache footprint.
+//
+// # How do jumps between pages work?
+//
+// Target pages are numbered, and a direct jump only checks that its target page is still mapped where it was. That
+// avoids a read of the large per-process jump cache. Numbering pairs of pages would be cheaper at the jump, but large
+// programs have too many pairs. Links within a page are permanent, so they never lead to an instruction that spans two
+// pages and depends on both.
 package jit
 
 import (

@@ -7,6 +7,15 @@
 // may have its memory. A guest that takes a page again finds zeros. Nobody makes a guest
 // give anything back; and one that runs out of memory may take pages back without being
 // asked (VIRTIO_BALLOON_F_DEFLATE_ON_OOM).
+//
+// # Why a memory balloon, and why empty drives?
+//
+// Every kernel has a balloon driver, and returned pages are zero from then on, so both hosts can free them at the same
+// step. virtio-mem could add memory, but Debian's kernel lacks its driver.
+//
+// virtio-mmio has no hotplug, but every driver handles a change of capacity (Virtio 1.2, §5.2.4). So an empty drive is
+// a disk of size zero, and attaching a disk resizes it. SCSI hotplug would need a second kind of disk device for the
+// same result.
 package balloon
 
 import (

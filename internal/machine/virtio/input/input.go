@@ -10,6 +10,14 @@
 //
 // What the guest makes of them is its own affair: most systems shut down in order.
 // Events wait in the device until the driver has buffers for them.
+//
+// # Why is the power button a virtio device, and why is it pressed repeatedly?
+//
+// QEMU's RISC-V virt board has no way to request a shutdown. A GPIO key would need two more guest drivers, and an agent
+// would need software in every guest, whereas systemd-logind finds a virtio-input device by itself. The device has its
+// own address, so the guest's device names are unaffected. A booting Linux drops a press that comes before any program
+// listens, so tandem repeats it for a minute, unless the guest has rebooted. An x86-64 guest also gets each press
+// through ACPI, because some distributions have no virtio-input driver.
 package input
 
 import (

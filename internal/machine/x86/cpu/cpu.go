@@ -2,7 +2,7 @@
 
 // Package cpu executes x86-64 instructions. It has the architectural state of a vCPU, the interpreter,
 // paging, segments, exceptions and the system instructions. The type engine decides when packages jit and
-// direct run the code instead: see docs/internals/x86-engines.md.
+// direct run the code instead: see docs/internals/engines.md.
 //
 // A step is an instruction retired, or an exception or interrupt taken. A string instruction with REP is one
 // step, with two exceptions. If it faults, its registers say how far it got, and the exception is the step.
@@ -17,6 +17,34 @@
 // have nothing to drop, and PCIDs are only numbers.
 //
 // Source: Intel SDM volumes 2 and 3, AMD APM volumes 2 and 3.
+//
+// # Why does a vCPU have so many TLBs?
+//
+// Refilling one costs about a millisecond per context switch, which a database with dozens of clients cannot afford. So
+// each active process has its own. A TLB takes 2 MiB of host memory, so a guest gets one per 8 MiB of its memory, and
+// at least 16. Eviction is not least-recently-used, because that TLB belongs to the process that runs next.
+//
+// # Why are decoded instructions kept in one table, and dropped all at once?
+//
+// They serve only cold code, since hot code is translated. Short programs run a few blocks in each of thousands of
+// pages, so tables per page would cost more than the decoding, and tracking ages would slow down every block. With a
+// JIT, the x86 interpreter keeps no decoded 64-bit code at all, because decoding again is faster than a lookup that
+// misses the CPU's caches.
+//
+// # Why does the x86 guest report an AMD CPU of family 19h?
+//
+// Linux then needs no page-table switch at system calls, and uses automatic IBRS instead of retpolines. Newer families
+// would enable workarounds for errata that this CPU does not have.
+//
+// # Why are undefined x86 flags zero, and why is the x87 unit emulated?
+//
+// A pair may span Intel, AMD and ARM hosts. Intel and AMD leave different values in undefined flags, which SYSCALL,
+// PUSHF and interrupts expose, and they differ in RCPPS, RSQRTPS, FSIN, FYL2X and similar instructions. So tandem
+// defines one result: flags are zero, estimates are the exact value rounded to 12 bits, and transcendental functions
+// give the true value, which tests can compute independently.
+//
+// Hosts mostly agree on x87 addition, multiplication, loads and stores, and run them a hundred times faster. No manual
+// says which instructions are safe to copy, so each is tested against the emulation when a guest first uses it.
 package cpu
 
 import (

@@ -13,11 +13,36 @@ import (
 	"tandem/internal/machine/x86/wide"
 )
 
+// # Why does translated code leave everything unusual to the interpreter?
+//
+// Translated code handles arithmetic, jumps, TLB hits and the system call path. For anything else, such as a device
+// access, a rare control register or a store to a watched page, it exits before the instruction and the interpreter
+// executes it. So each such case has one implementation, the JIT cannot raise a trap a step early or late, and a
+// recording made with one engine replays on the other.
+//
+// # Why are translations not kept across a reboot?
+//
+// Translating takes about an eighth of a boot. The kernel's part of that can't be kept, because its code is relocated
+// at each boot. The rest would not pay for a second index by content, and for its rules.
+//
+// # Why are there two x86 translators?
+//
+// When the host's MMU maps a program's pages, the program needs no lookups and can run more than twice as fast. But
+// host page faults and mappings cost microseconds. Short programs and those that fork often never recover that cost, so
+// they use the software TLB. A kernel needs both, instruction by instruction, and so stays in the trace JIT. Each
+// translator has its own emitter and table of instruction forms, so that neither can overwrite the other's state.
+//
+// # Why are translations not saved to disk, or made by a second thread?
+//
+// A cache on disk helps only short programs such as gcc. It takes hundreds of MB per VM, and whoever can write to it
+// can run code in the replica. A translator thread made programs slower on a host with two CPUs, and was not measured
+// on larger ones.
+
 // engine chooses which of the three tiers executes a vCPU's next steps, and drives that tier: the
 // interpreter, package jit or package direct. A machine has one engine for all its vCPUs.
 //
 // The engine owns no architectural state. All it holds is caches and counters, so dropping any of it changes
-// nothing that a guest can see. Its methods are in the files named engine*.go, and docs/internals/x86-engines.md says
+// nothing that a guest can see. Its methods are in the files named engine*.go, and docs/internals/engines.md says
 // when code moves between the tiers.
 type engine struct {
 	sys *System

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package direct translates 64-bit user programs that have been busy for a while. Its code has no software
-// TLB: the host's MMU translates the guest's addresses. It is the third tier of docs/internals/x86-engines.md.
+// TLB: the host's MMU translates the guest's addresses. It is the third tier of docs/internals/engines.md.
 //
 // A program's address space is divided into zones of 4 GiB. Each zone that the program uses is a range of
 // host addresses, in which the program's pages are mapped as its page tables say (space.go, shadow.go). An
@@ -21,6 +21,18 @@
 // are the guest's throughout (flags.go). Where the host's registers differ from the guest's state in other
 // ways, the difference is known at translation time. It is corrected where two paths meet, and where Go takes
 // over (state.go, link.go).
+//
+// # Why are a program's pages mapped in zones, and not at their own addresses?
+//
+// Their own addresses would need a separate process, which makes system calls slow, and the program could reach the
+// translator's memory there. A table of zones costs two instructions and leads only to the program's own pages. One
+// offset for all zones of a position-independent program would gain little, and need a second kind of translation for
+// other programs.
+//
+// # Why does the interpreter re-execute an instruction that faulted on the host?
+//
+// Accessed and dirty bits, and the order in which pages are first written, are part of the machine's state. Hosts need
+// not agree on which address of an instruction they report first. So a host fault only says what to map afterwards.
 package direct
 
 import "tandem/internal/machine/jit/amd64"

@@ -10,7 +10,20 @@
 // (flags.go, state.go), and it can record a listing of what was generated (listing.go).
 //
 // The package knows nothing about register allocation, guest memory or control flow. Each translator
-// decides those, and embeds an Emitter of its own. docs/internals/x86-engines.md has the overview.
+// decides those, and embeds an Emitter of its own. docs/internals/engines.md has the overview.
+//
+// # Why is x86 code copied instead of translated through an intermediate form?
+//
+// A copied instruction with renumbered registers stays one instruction. Guest flags stay in the host's flags until a
+// lookup overwrites them. If they turn out to be needed, the comparison is executed again, which is cheaper than saving
+// them every time. 32-bit programs can be copied too, because their segments are flat. Wrap-around at 4 GiB and unusual
+// segments are interpreted.
+//
+// # Why are some vector instructions built from others?
+//
+// Guests have the SHA instructions on every host, so that they can fail over anywhere, and interpreting them would be
+// far too slow. Sequences of SSE instructions leave flags and general registers alone, so both translators share them.
+// Dot products are built from multiplications and additions, because Intel and AMD propagate NaNs differently in them.
 package emit
 
 import (

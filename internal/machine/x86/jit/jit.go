@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package jit translates x86-64 guest code for x86-64 hosts, with a software TLB. It is the second tier of
-// docs/internals/x86-engines.md: it runs kernels and all warm programs, and busy programs move on to package direct.
+// docs/internals/engines.md: it runs kernels and all warm programs, and busy programs move on to package direct.
 //
 // The unit of translation is a trace: a path through one page of code, with one entry and many exits. In a
 // trace, the guest's registers, vector registers and flags are the host's, and most instructions are the
@@ -27,6 +27,31 @@
 // The host's RSP points to where the Frame ends and the TLB starts, so both have short addresses. RBP, R10
 // and R11 are temps, and R15 counts the steps left. The guest's RSP and RBP are in R8 and R9. Its R8 to R11
 // and R15, which compilers use least, are spilled to Frame.Spilled.
+//
+// # Why are software TLB lookups inline, and how are they avoided?
+//
+// Calling a thunk or guessing the page costs more in jumps than the seven instructions of a lookup. Instead, accesses
+// near the same base register share a lookup, as do a load and a store to the same place. A loop with known strides
+// computes once how many iterations fit in its current pages. That doubles its code, so only loops that are running
+// when a time slice ends get it.
+//
+// # How are traces formed and laid out?
+//
+// An ordinary trace follows the direction that each branch last took, because the other direction costs a jump out and
+// one back. It ends where another trace begins and does not follow calls into other pages, or a compiler's code would
+// be translated several times over.
+//
+// Interpreters and databases run more code than the host's caches hold, so size matters. Traces are unaligned, the TLB
+// is within reach of short displacements from the stack pointer, and rare stubs are kept apart from hot code. Spilled
+// guest registers are loaded before use, because using them as memory operands is no faster.
+//
+// # How are returns and indirect jumps resolved?
+//
+// A call stores its host continuation in a slot chosen by the stack pointer, so a return only compares two addresses
+// and the host can predict the jump. Everything else goes through the jump cache, which is four-way associative so that
+// hot targets do not evict each other. A new process gets the known targets of each page of code at once. In a program,
+// those are only the traces that an indirect jump has asked for, because each entry costs a cache miss when the process
+// starts and another when it ends.
 package jit
 
 import (

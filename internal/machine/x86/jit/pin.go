@@ -9,6 +9,13 @@ import (
 	"tandem/internal/machine/jit/amd64"
 )
 
+// # Why do only a kernel's traces follow calls across pages?
+//
+// A trace that contains several pages is valid only while all of them are where they were. A program's libraries lie
+// elsewhere in each process, so it would have to check that on each entry. A kernel's code has one address everywhere,
+// and one check when its page tables change serves all traces. The path is recorded, and not taken from each branch's
+// last direction, because a small function takes different paths for different callers.
+
 // An ordinary trace stays within one page, because each process may have that page elsewhere. A kernel's code
 // has the same addresses in all processes, so its pages can be pinned: the caller promises to call Unpin before
 // a page changes or moves. A pinned trace (path.go) may contain code of any pinned pages, and jumps to other

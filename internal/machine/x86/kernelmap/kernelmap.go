@@ -14,6 +14,12 @@
 // process no such address unless it asks for one, so the access faults.
 //
 // A Map holds only translations that the software TLB could hold too. It drops one as soon as it is outdated.
+//
+// # Why is the kernel mapped only after the guest has settled, and page by page?
+//
+// A boot touches most kernel pages once, and a fault costs as much as thousands of lookups. A server's kernel works on
+// a few hundred pages. Whole large pages cannot be mapped for stores, because the first store to each 4 KiB must be
+// noticed: it may hold a page table or code, or be due for the state hash.
 package kernelmap
 
 import (

@@ -10,6 +10,33 @@
 //
 // The board starts either firmware (firmware.go) or a Linux kernel, as a boot loader would (start.go).
 // Machine versions before 13 have a minimal board without a chipset (minimal.go).
+//
+// # Why does a single vCPU get longer turns?
+//
+// A turn ends at an exact step, which the interpreter must walk to, so short turns are slow. Several vCPUs still need
+// them, because one may be waiting for another. x86 guests pay more for each switch and signal waiting with PAUSE or
+// HLT, so their turns are longer.
+//
+// # Why does the x86 board pass for a Q35, and why is its address map fixed?
+//
+// Debian builds OVMF and SeaBIOS only for QEMU's PC chipsets, and unmodified packages get Debian's security fixes. Both
+// firmwares program the chipset's base addresses and interrupt routing, but always with the same values. So the board
+// is wired that way from the start, and the registers only store what is written.
+//
+// # Why are firmware and video memory taken from the guest's RAM?
+//
+// Hashing, cloning, snapshots and the host's MMU all work on one array of pages. Memory outside that array would need
+// its own code in each of them. The price is 20 MiB less for the guest, and firmware that the guest can overwrite until
+// the next reset.
+//
+// # Why does tandem decompress the x86 kernel, and put code at the reset vector?
+//
+// Self-decompression takes a sixth of Debian's boot time. The compressed kernel is what is kept for a reset, or every
+// snapshot and clone would be 45 MB larger. A guest can see who decompressed its kernel, so the formats that the board
+// accepts belong to the machine version, although package unpack knows more.
+//
+// Without EFI, Linux may reboot by jumping to the reset vector in real mode. A directly booted kernel has no firmware
+// there, so a few instructions there trigger the reset.
 package pc
 
 import (

@@ -11,6 +11,12 @@
 //
 // Sources: IBM's PS/2 Hardware Interface Technical Reference, and Microsoft's Keyboard Scan Code
 // Specification.
+//
+// # Why are there two mice?
+//
+// VNC sends absolute positions, which only a tablet can pass on exactly. Not every guest has a driver for the virtio
+// tablet, but nearly all have one for a PS/2 mouse. A USB tablet would serve both groups, at the cost of a USB
+// controller.
 package ps2
 
 import (

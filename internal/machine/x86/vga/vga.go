@@ -17,6 +17,12 @@
 //
 // Sources: IBM's VGA Technical Reference Manual, and the description of the Bochs display
 // interface in QEMU's docs/specs/standard-vga.rst.
+//
+// # Why is the screen a VGA card, and not a plain frame buffer or virtio-gpu?
+//
+// BIOS boot loaders, memtest86+ and Linux's text console program VGA registers directly, and firmware and Linux have
+// drivers for the Bochs extensions. One card therefore serves both kinds of firmware. Its frame buffer is guest RAM, so
+// a guest draws at the speed of memory, and nothing is rendered until somebody looks.
 package vga
 
 import (

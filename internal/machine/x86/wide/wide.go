@@ -9,6 +9,13 @@
 //	rm    ZMM2, K2 or RDX
 //
 // What isa.DecodeWide has decoded the host can execute: that is the decoder's promise, and TestAll holds it to that.
+//
+// # Why is AVX-512 optional, and computed by the host even in the interpreter?
+//
+// A VM with AVX-512 is tied to hosts that have it, and few guests benefit. Since such a host is always present, the
+// interpreter has it execute the instruction, instead of implementing some 700 operations in Go. Masked accesses,
+// gathers and scatters are done in Go, so that a fault leaves the other elements alone. So are VRCP14PS and VRSQRT14PS,
+// on which vendors need not agree.
 package wide
 
 import "tandem/internal/machine/x86/isa"
