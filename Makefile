@@ -33,13 +33,13 @@ install: ## program, manual pages, completions and units, below PREFIX; DESTDIR 
 demo: build ## boot a fault-tolerant pair, kill the primary, lose nothing
 	$(BIN) demo $(DEMO)
 
-picture: build ## docs/guide/demo.svg: the demo's output, as it came
-	$(BIN) demo $(DEMO) | $(GO) run ./internal/cli/demo/picture '$$ tandem demo' >$(BIN).svg && mv $(BIN).svg docs/guide/demo.svg
+picture: build ## docs/start/demo.svg: the demo's output, as it came
+	$(BIN) demo $(DEMO) | $(GO) run ./internal/cli/demo/picture '$$ tandem demo' >$(BIN).svg && mv $(BIN).svg docs/start/demo.svg
 
 reference: ## rewrite the tables of the manual and the API's schemas, which are made from the code
 	TANDEM_UPDATE=1 $(GO) test -count=1 -run '^TestReference' $(addprefix ./internal/cluster/,api condition vmspec node/records node/metrics)
 
-examples: tools hooked ## rewrite the output of the guide's examples from a real cluster, and take the dashboard's pictures; as root
+examples: tools hooked ## rewrite the output of the manual's examples from a real cluster, and take the dashboard's pictures; as root
 	TANDEM_UPDATE=1 TANDEM_TIER=long TANDEM=$(CURDIR)/$(BIN) $(GO) test -count=1 -timeout 30m -tags e2e -run '^TestManual$$' ./test/e2e/admin
 
 LIST = sed -n 's/^\([a-z0-9-]*\):.* \#\# /\1\t/p' $(1) | awk -F '\t' '{ printf "%-20s %s\n", $$1, $$2 }'
@@ -204,7 +204,7 @@ e2e: hooked $(GOTESTSUM) $(DEBIAN_NETWORK) ## the whole system on this machine: 
 
 # mmdebstrap passes a descriptor to a shell that knows only those below 10, so it fails if it inherits a few.
 MMDEBSTRAP = mmdebstrap 3<&- 4<&- 5<&- 6<&- 7<&- 8<&- 9<&-
-# A Debian with systemd, and all the programs for which docs/guide/network.md has a recipe.
+# A Debian with systemd, and all the programs for which docs/run/network.md has a recipe.
 MIRROR = $(or $(TANDEM_MIRROR),$(shell apt-get indextargets --format '$$(REPO_URI)' 'Label: Debian' 2>/dev/null | head -n 1))
 bin/debian-network.tar: | tools
 	$(MMDEBSTRAP) --variant=minbase --include=systemd-sysv,dbus,udev,iproute2,ifupdown,bridge-utils,netplan.io,network-manager,nftables,iptables \

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Takes the hosts of the groups tandem_servers and tandem_witnesses to a working cluster. See docs/guide/automation.md.
+# Takes the hosts of the groups tandem_servers and tandem_witnesses to a working cluster. See docs/run/automation.md.
 - name: Set up the cluster
   hosts: tandem_servers:tandem_witnesses
   become: true

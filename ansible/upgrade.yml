@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Upgrades a cluster to tandem_package while its VMs keep running. See docs/guide/automation.md.
+# Upgrades a cluster to tandem_package while its VMs keep running. See docs/run/automation.md.
 - name: Upgrade one host at a time
   hosts: tandem_witnesses:tandem_servers
   become: true

@@ -7,5 +7,5 @@ import "embed"
 
 // Files are the pages in Markdown, and their pictures.
 //
-//go:embed *.md guide reference internals
+//go:embed *.md start run data guests reference internals
 var Files embed.FS

@@ -10,7 +10,7 @@ trap 'rm -rf "$work"' EXIT
 cd "$1"
 { "$GO_LICENSES" check --ignore tandem --allowed_licenses "$2" . && "$GO_LICENSES" save --ignore tandem --save_path "$work/saved" .; } 2>"$work/said" || {
 	grep -v -e 'non-Go code' -e '^/' "$work/said"
-	echo "$1 may link only code under $2: see docs/internals/packages.md"
+	echo "$1 may link only code under $2: see docs/internals/extending.md"
 	exit 1
 } >&2
 

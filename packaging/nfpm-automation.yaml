@@ -27,5 +27,4 @@ contents:
   - {src: packaging/copyright, dst: /usr/share/doc/tandem-automation/copyright, file_info: {mode: 0644}, packager: deb}
   - {src: "@DIST@/changelog.gz", dst: /usr/share/doc/tandem-automation/changelog.gz, file_info: {mode: 0644}, packager: deb}
   - {src: packaging/tandem-automation.lintian, dst: /usr/share/lintian/overrides/tandem-automation, file_info: {mode: 0644}, packager: deb}
-  - {src: docs/guide/automation.md, dst: /usr/share/doc/tandem-automation/automation.md, file_info: {mode: 0644}}
-  - {src: docs/reference/automation.md, dst: /usr/share/doc/tandem-automation/automation-reference.md, file_info: {mode: 0644}}
+  - {src: docs/run/automation.md, dst: /usr/share/doc/tandem-automation/automation.md, file_info: {mode: 0644}}

@@ -47,7 +47,10 @@ contents:
   - {src: README.md, dst: /usr/share/doc/tandem/README.md, file_info: {mode: 0644}}
   - {src: CHANGELOG.md, dst: /usr/share/doc/tandem/CHANGELOG.md, file_info: {mode: 0644}}
   - {src: "docs/*.md", dst: /usr/share/doc/tandem/docs/, file_info: {mode: 0644}}
-  - {src: "docs/guide/*", dst: /usr/share/doc/tandem/docs/guide/, file_info: {mode: 0644}}
+  - {src: "docs/start/*", dst: /usr/share/doc/tandem/docs/start/, file_info: {mode: 0644}}
+  - {src: "docs/run/*", dst: /usr/share/doc/tandem/docs/run/, file_info: {mode: 0644}}
+  - {src: "docs/data/*", dst: /usr/share/doc/tandem/docs/data/, file_info: {mode: 0644}}
+  - {src: "docs/guests/*", dst: /usr/share/doc/tandem/docs/guests/, file_info: {mode: 0644}}
   - {src: "docs/reference/*", dst: /usr/share/doc/tandem/docs/reference/, file_info: {mode: 0644}}
   - {src: "docs/internals/*.md", dst: /usr/share/doc/tandem/docs/internals/, file_info: {mode: 0644}}
 scripts:

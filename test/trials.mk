@@ -46,7 +46,7 @@ sequences: hooked ## random commands on real clusters while hosts go down and di
 	$(E2E:trial=long)/commands -run TestSequences \
 		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
 
-#> waiting root: daemons and servers, at every phase of every kind of [task](../guide/tasks.md)
+#> waiting root: daemons and servers, at every phase of every kind of [task](../run/maintenance.md#watch-and-cancel-tasks)
 tasks: hooked ## kills, power cuts and cancellations at every phase of every kind of task: CASES=regexp; as root
 	$(E2E)/commands -run 'TestTasksTrial/$(CASES)'
 
@@ -105,7 +105,7 @@ chaos-cluster-moves: build ## move a copy in a cluster N times under load, and k
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestPowerLoss
 
-#> waiting root N=6: [two servers without a witness](../guide/two-servers.md), each with a primary
+#> waiting root N=6: [two servers without a witness](../run/two-servers.md), each with a primary
 two-servers: build ## cut the power of two servers without a witness N times, then do their chores; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestTwoServers
 
@@ -156,7 +156,7 @@ freebsd: tools build ## FreeBSD's boots, clock, failovers as a firewall, and Go'
 	@test -f '$(FREEBSD)' || { echo "give FREEBSD=FILE: docs/reference/RELIABILITY.md says what that disk must hold"; exit 1; }
 	FREEBSD=$(abspath $(FREEBSD)) $(E2E)/guest -run '$(or $(PART),FreeBSD)'
 
-#> waiting: a primary, after which a snapshot is resumed with a new [generation ID](../guide/snapshots.md#random-numbers)
+#> waiting: a primary, after which a snapshot is resumed with a new [generation ID](../data/snapshots.md#random-numbers)
 generation: build ## Linux reseeds its random numbers at a resume and not at a failover, on both boards
 	$(E2E)/guest -run TestGenerationID
 
@@ -201,7 +201,7 @@ bin/live: | tools
 		trixie $@.part $(MIRROR) && mv $@.part $@
 
 bring-trial bin/server: TOOLS = mmdebstrap qemu-utils iproute2 fdisk e2fsprogs
-bring-trial: tools build bin/server ## a Debian server with LVM comes from libvirt and from VMware, as in docs/guide/import.md; as root
+bring-trial: tools build bin/server ## a Debian server with LVM comes from libvirt and from VMware, as in docs/guests/import.md; as root
 	TANDEM_SERVER=$(CURDIR)/bin/server $(E2E)/admin -run '^TestBringServer$$'
 
 bin/server: | tools
@@ -211,7 +211,7 @@ bin/server: | tools
 		trixie $@.part $(MIRROR) && mv $@.part $@
 
 server-life: TOOLS = iproute2 e2fsprogs openssh-client curl smbclient socat ser2net openssl
-#> alone root: [a Debian server](../guide/server.md) with Compose: its host during apt, a container's new version, and its kernel
+#> alone root: [a Debian server](../guests/images.md#build-a-debian-server) with Compose: its host during apt, a container's new version, and its kernel
 server-life: tools build ## a server with Samba and Compose is upgraded through a failover, enlarged, rewound and cloned; its idle cost; as root
 	$(E2E)/admin -run '^TestServerLife$$'
 
@@ -221,7 +221,7 @@ move-stack: tools build ## PostgreSQL, a web application and a broker move in fr
 
 STACKS ?= 20
 same-stack: TOOLS = iproute2 openssh-client
-#> alone root: generated Compose stacks, which are edited and half updated before [their move](../guide/compose.md#move-a-running-stack)
+#> alone root: generated Compose stacks, which are edited and half updated before [their move](../guests/compose.md#move-a-running-stack)
 same-stack: tools build ## STACKS generated stacks are moved from a real Docker, and must arrive the same; as root
 	TANDEM_ROUNDS=$(STACKS) $(E2E)/admin -run '^TestMovedStackIsTheSame$$'
 
@@ -280,11 +280,11 @@ slow-backup: build ## slow a backup by a control group: the lag, the CPU share a
 truth: ## real daemons on simulated machines: SAMPLE scenarios of the LAN and SEEDS random ones; SCENARIO='text' traces one
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run 'TestRules$(if $(SCENARIO),,|TestSeeds)' ./test/truth -args -sample $(or $(SAMPLE),20) -seeds $(or $(SEEDS),40) -scenario '$(SCENARIO)'
 
-#> computing SEEDS=20: the machines and the LAN of a simulated cluster with a [routed card](../guide/routed.md)
+#> computing SEEDS=20: the machines and the LAN of a simulated cluster with a [routed card](../run/routed.md)
 truth-routed: ## SEEDS scenarios of that simulation with a routed card
 	GOGC=800 TANDEM_TIER=long $(GO) test -count=1 -timeout 0 -v -run TestRoutedSeeds ./test/truth -args -seeds $(or $(SEEDS),20)
 
-#> computing SEEDS=60: a simulated cluster, with [emergencies](../guide/emergency.md) after power cuts, rotations, restores and recoveries
+#> computing SEEDS=60: a simulated cluster, with [emergencies](../run/failures.md#the-service-is-down-and-a-server-does-not-answer) after power cuts, rotations, restores and recoveries
 emergency: ## SEEDS random mishaps on simulated machines, and an operator who types only what the status prints
 	GOGC=800 TANDEM_ROUNDS=$(or $(SEEDS),40) $(GO) test -count=1 -timeout 0 ./test/emergency
 
@@ -326,7 +326,7 @@ report: build ## N rounds of faults in a random order: the record of outages mus
 alarms: build ## a guest's reboot gives no message, but a loop of them and a store that fills up do; as root
 	$(E2E)/cluster -run TestAlarmOf
 
-# Without hardware virtualization these run in a test bed, and BED chooses which: see docs/internals/lab.md.
+# Without hardware virtualization these run in a test bed, and BED chooses which: see docs/internals/extending.md.
 KVM_TEST = TANDEM_ROUNDS=$(or $(1),1) TANDEM_TEST_BED=$(2) $(E2E)/kvm -run
 BED ?= $(TANDEM_TEST_BED)
 bench-kvm-pause: BED = icount
@@ -353,7 +353,7 @@ kvm-trial: tools build ## guests on KVM: each kind of boot, the screen, moves, s
 # Each is a bed and a test. Each vendor, each kernel and each guest meets BIOS, UEFI and a failover, which boots directly.
 BEDS ?= intel,stable,debian12:Boots/uefi intel,backports,debian13:Boots/bios intel,backports,debian13:Failover \
 	amd,backports,debian13:Boots/uefi amd,stable,debian12:Boots/bios amd,stable,debian12:Failover
-#> emulating: Debian 12 and 13 on [KVM](../guide/kvm.md), with BIOS, UEFI and a failover, on emulated Intel and AMD
+#> emulating: Debian 12 and 13 on [KVM](../guests/kvm.md), with BIOS, UEFI and a failover, on emulated Intel and AMD
 kvm-beds: tools build ## Debian 12 and 13 boot with BIOS and UEFI and lose their primaries, on both vendors and kernels: BEDS=list
 	failed=; for run in $(BEDS); do bed=once,$${run%:*}; $(call KVM_TEST,,$$bed) "TestKVM$${run#*:}" || failed="$$failed $$run"; done; \
 		test -z "$$failed" || { echo "These runs failed:$$failed." | $(FOUND); exit 1; }
@@ -367,14 +367,14 @@ divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, aga
 
 # The packages are only unpacked, in the trial's namespaces, so no service starts on this machine.
 CLIENTS = isc-dhcp-client dhcpcd-base network-manager libnm0 libndp0 libteamdctl0 libmm-glib0 libbluetooth3
-#> waiting root: Debian's dhclient, dhcpcd, systemd-networkd and NetworkManager behind a [routed card](../guide/routed.md), at odd and even addresses
+#> waiting root: Debian's dhclient, dhcpcd, systemd-networkd and NetworkManager behind a [routed card](../run/routed.md), at odd and even addresses
 dhcp-clients: TOOLS = iproute2 systemd dbus-daemon libjansson4 libcurl3-gnutls libpsl5
 dhcp-clients: tools ## Debian's DHCP clients configure a routed card, for IPv4 and IPv6; as root
 	packages=$$(mktemp -d) && (cd $$packages && apt-get download -qq $(CLIENTS)) && \
 		TANDEM_TIER=trial TANDEM_CLIENTS=$$packages $(GO) test -count=1 -timeout 0 -v -run TestRealClients ./internal/host/route; \
 		failed=$$?; rm -r $$packages; exit $$failed
 
-#> waiting root: nginx in a public guest and PostgreSQL in a [private one](../guide/rented.md), through power cuts behind BIRD and at a provider
+#> waiting root: nginx in a public guest and PostgreSQL in a [private one](../run/routed.md#a-public-web-server-and-its-private-database), through power cuts behind BIRD and at a provider
 web-and-database: TOOLS = iproute2 nftables tcpdump
 web-and-database: tools build ## nginx and PostgreSQL in two guests keep their connections through power cuts, and the router sees no SQL; as root
 	$(E2E)/routed -run TestWebAndDatabase
@@ -433,7 +433,7 @@ minio:
 	@test -x $(MINIO)/mc || { command -v micromamba >/dev/null && micromamba create -y -q -p $(HOME)/.cache/tandem/tools/minio -c conda-forge minio-server minio-client && test -x $(MINIO)/mc; } || \
 		{ echo "MinIO is needed: set MINIO to a directory with minio and mc, or install micromamba, which gets them from conda-forge"; exit 1; }
 
-#> waiting root program=weed,micromamba N=6: servers, primaries and the line to an [archive](../guide/archive.md) under PostgreSQL, and then all three machines
+#> waiting root program=weed,micromamba N=6: servers, primaries and the line to an [archive](../data/archive.md) under PostgreSQL, and then all three machines
 archive: weed minio build ## PostgreSQL is archived to S3 among faults, and rewound N times; then a VM's disks and hosts change; thieves and forgers; as root
 	$(GO) test ./internal/services/archive -run TestRandomPruning -seeds 100
 	TANDEM_WEED=$(WEED) TANDEM_MINIO=$(MINIO) TANDEM_ROUNDS=$(N) $(E2E)/archive -run 'TestArchive(Trial|FollowsChanges|Theft)'
@@ -443,7 +443,7 @@ bench-archive: weed build ## what an archive loses, costs and uploads, a rewind,
 
 search bench-search: TOOLS = postgresql-client iproute2 e2fsprogs
 search: N = 10
-#> waiting root: tables and files, whose [second of damage](../guide/archive.md#find-the-second-of-the-damage) must be found
+#> waiting root: tables and files, whose [second of damage](../data/archive.md#find-the-second-of-the-damage) must be found
 search: tools build ## N tables are dropped among failovers, and bisect must name each second; versions on ext4 and XFS; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/archive -run 'Test(Bisect|Versions)Trial'
 
@@ -455,7 +455,7 @@ bench-rewind: weed build ## a rewind in place with 20 GiB of data, and a restore
 
 provider-test: TOOLS = iproute2 e2fsprogs
 provider-test: PLUGINS = $(CURDIR)/bin/terraform.d
-provider-test: tools tofu build provider-install ## the example of docs/guide/automation.md and each kind of change, with OpenTofu (or TOFU=program); as root
+provider-test: tools tofu build provider-install ## the example of docs/run/automation.md and each kind of change, with OpenTofu (or TOFU=program); as root
 	TANDEM_TOFU=$(TOFU) TANDEM_PLUGINS=$(PLUGINS) $(E2E)/admin -run TestProvider
 
 release-test: TOOLS = ansible-core libarchive-tools

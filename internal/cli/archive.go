@@ -19,7 +19,7 @@ import (
 func archiveCommand() *cobra.Command {
 	c := &cobra.Command{Use: "archive", Short: "Keep the history of VMs in a directory or an S3 bucket, and restore from it",
 		Long: "An archive has a base of each of its VMs from time to time, and their log between the bases. 'tandem rewind' makes a VM\n" +
-			"as it was at any second, and 'tandem archive restore' brings it back after the loss of the whole cluster.\nSee docs/guide/archive.md.",
+			"as it was at any second, and 'tandem archive restore' brings it back after the loss of the whole cluster.\nSee docs/data/archive.md.",
 		Example: "  tandem archive add offsite s3://bucket/plant\n  tandem set db --archive offsite --archive-keep 7d\n  tandem archive history db"}
 	group(c)
 	c.AddCommand(addArchiveCommand(), confirmArchiveCommand(), listArchivesCommand(), removeArchiveCommand(), historyCommand(), verifyArchiveCommand(),

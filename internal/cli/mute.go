@@ -107,7 +107,7 @@ func explainCommand() *cobra.Command {
 				printWrapped(w, "  ", text)
 			}
 			if m.Guide != "" {
-				fmt.Fprintf(w, "\n    %s\n\n  The manual has more in guide/%s\n", strings.Join(m.Commands, "\n    "), m.Guide)
+				fmt.Fprintf(w, "\n    %s\n\n  The manual has more in %s\n", strings.Join(m.Commands, "\n    "), m.Guide)
 				fmt.Fprintln(w, "  The dashboard serves it at /manual/, and the package has it in /usr/share/doc/tandem/docs.")
 			}
 			return nil

@@ -37,7 +37,7 @@ func recordCommand() *cobra.Command {
 			return a.print(c.OutOrStdout(), last, func(w io.Writer) { fmt.Fprintln(w, last) })
 		})
 	c.Long = "Attaches a passive copy to a running VM, and writes a recording from that moment on, until you press\n" +
-		"Ctrl-C. 'tandem replay FILE --gdb' then debugs the guest, forward and backward; see docs/guide/debugging.md.\n\n" +
+		"Ctrl-C. 'tandem replay FILE --gdb' then debugs the guest, forward and backward; see docs/guests/debugging.md.\n\n" +
 		"Ask on any host. The copy runs on the primary's host, and needs as much memory and CPU time as the guest.\n" +
 		"It never takes over, and no output waits for it. If it falls behind, or the VM fails over or moves, the\n" +
 		"file is closed and kept, and the recording continues in FILE.2, FILE.3 and so on.\n\n" +

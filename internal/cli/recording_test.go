@@ -15,7 +15,7 @@ import (
 	"tandem/client"
 )
 
-// Messages of the recorder's stream, as docs/reference/api.md specifies them.
+// Messages of the recorder's stream, as docs/internals/formats.md specifies them.
 var (
 	streamSnapshot = "B\x10\x00\x00\x00" + strings.Repeat("\x00", 16) + "C\x00\x00\x00\x00"
 	streamFailure  = "F\x04\x00\x00\x00gone"

@@ -46,7 +46,7 @@ func clusterDead() *cobra.Command {
 		"Make sure that the machines are really off: if they are only unreachable, VMs run twice and writes are lost.\n\n" +
 		"VMs that were waiting continue without a reboot. A VM with replicated disks that was not waiting can only boot\n" +
 		"from a copy that may be stale. Without a terminal, --yes leaves such a VM off unless you add --from-stale.\n\n" +
-		"The manual's page guide/emergency has the whole procedure."
+		"docs/run/failures.md has the whole procedure."
 	c.Example = "  tandem cluster dead b\n  tandem cluster dead b w --dry-run\n  tandem cluster dead b w --yes --from-stale"
 	c.Flags().BoolVar(&q.AcceptRisk, "yes", false, "do not ask: the machines are really off")
 	c.Flags().BoolVar(&q.AcceptRisk, "force", false, "the same as --yes")

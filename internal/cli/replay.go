@@ -31,7 +31,7 @@ func replayCommand() *cobra.Command {
 			"state with every hash in the log. At the first difference it exits with status 1.\n\n" +
 			"With --lockstep, the interpreter runs the same recording alongside, as a reference to check the JIT.\n\n" +
 			"With --gdb, a debugger steps through the recording instead, forward and backward; see\n" +
-			"docs/guide/debugging.md. Only you and root can connect to the address.",
+			"docs/guests/debugging.md. Only you and root can connect to the address.",
 		Example: "  tandem run ./web --record boot.log && tandem replay boot.log\n" +
 			"  tandem record web --out web.log; tandem replay web.log\n" +
 			"  tandem replay boot.log --gdb :1234\n" +

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Alerts on what tandem node --metrics exports, for Prometheus: docs/guide/monitoring.md.
+# Alerts on what tandem node --metrics exports, for Prometheus: docs/run/monitoring.md.
 # A VM's numbers come from each host with a copy of it; tandem_protected only from that of
 # its primary, so "and on (instance, vm) tandem_protected" chooses the primary's.
 groups:
@@ -57,7 +57,7 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/reference/status.html#the-two-answers"
+          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/run/monitoring.html#how-the-status-is-decided"
           summary: "{{ $labels.vm }} could not fail over now"
           description: "It has no backup, or its backup fails a rehearsal of what it would need as the primary. tandem ft status {{ $labels.vm }} shows which."
       - alert: TandemBackupMissing
@@ -72,7 +72,7 @@ groups:
         expr: sum by (vm) (increase(tandem_unplanned_failovers_total[10m])) > 0
         labels: {severity: info}
         annotations:
-          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/guide/operations.html#failures-with-two-servers-and-a-witness"
+          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/run/failures.html#failures-with-two-servers-and-a-witness"
           summary: "{{ $labels.vm }} has failed over"
           description: "The VM is still running. Find out why its previous primary failed; tandem events {{ $labels.vm }} shows what happened."
       - alert: TandemDiskDamaged
@@ -86,7 +86,7 @@ groups:
         expr: sum by (vm) (increase(tandem_state_hash_mismatches_total[1h])) > 0
         labels: {severity: critical}
         annotations:
-          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/guide/operations.html#failures-with-two-servers-and-a-witness"
+          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/run/failures.html#failures-with-two-servers-and-a-witness"
           summary: "The two copies of {{ $labels.vm }} diverged"
           description: "The backup was discarded and is being replaced. The cause is a bug in tandem or faulty memory. Run tandem support-bundle on both hosts and keep the files."
       - alert: TandemGuestSlowed
@@ -94,7 +94,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/guide/operations.html#servers-that-are-half-dead"
+          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/run/failures.html#servers-that-are-half-dead"
           summary: "{{ $labels.vm }} is slowed to {{ $value | humanizePercentage }} of a CPU"
           description: "The backup's host executes the VM more slowly than the primary's. Move the backup: tandem ft migrate-backup {{ $labels.vm }} --to HOST."
       - alert: TandemHostDown
@@ -174,7 +174,7 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations:
-          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/guide/operations.html#failures-with-a-store-or-a-switch"
+          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/run/failures.html#failures-with-a-store-or-a-switch"
           summary: "{{ $labels.vm }} depends on one machine: {{ $labels.machine }}"
           description: "The VM stops if that machine is lost. Replicated disks and a bridge avoid this."
       - alert: TandemSingleDiskCopy
@@ -182,7 +182,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/guide/replicated-disks.html#which-copy-is-current"
+          runbook_url: "{{ $externalLabels.dashboard_url }}/manual/data/disks.html#which-copy-is-current"
           summary: "{{ $labels.vm }} has no second copy of its disks"
           description: "Its data would not survive the loss of one more disk. tandem ft status {{ $labels.vm }} shows each copy."
       - alert: TandemDiskSpaceLow

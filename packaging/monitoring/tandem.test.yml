@@ -29,7 +29,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, vm: web}
             exp_annotations:
-              runbook_url: "/manual/guide/operations.html#failures-with-two-servers-and-a-witness"
+              runbook_url: "/manual/run/failures.html#failures-with-two-servers-and-a-witness"
               summary: web has failed over
               description: The VM is still running. Find out why its previous primary failed; tandem events web shows what happened.
       - {eval_time: 7m, alertname: TandemNotProtected}
@@ -111,7 +111,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: web}
             exp_annotations:
-              runbook_url: "/manual/guide/operations.html#failures-with-two-servers-and-a-witness"
+              runbook_url: "/manual/run/failures.html#failures-with-two-servers-and-a-witness"
               summary: The two copies of web diverged
               description: "The backup was discarded and is being replaced. The cause is a bug in tandem or faulty memory. Run tandem support-bundle on both hosts and keep the files."
       - eval_time: 25m
@@ -119,7 +119,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: web, instance: a}
             exp_annotations:
-              runbook_url: "/manual/guide/operations.html#servers-that-are-half-dead"
+              runbook_url: "/manual/run/failures.html#servers-that-are-half-dead"
               summary: web is slowed to 50% of a CPU
               description: "The backup's host executes the VM more slowly than the primary's. Move the backup: tandem ft migrate-backup web --to HOST."
       - eval_time: 25m
@@ -207,7 +207,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, vm: "web", machine: "w"}
             exp_annotations:
-              runbook_url: "/manual/guide/operations.html#failures-with-a-store-or-a-switch"
+              runbook_url: "/manual/run/failures.html#failures-with-a-store-or-a-switch"
               summary: "web depends on one machine: w"
               description: "The VM stops if that machine is lost. Replicated disks and a bridge avoid this."
 
@@ -230,7 +230,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: "db"}
             exp_annotations:
-              runbook_url: "/manual/guide/replicated-disks.html#which-copy-is-current"
+              runbook_url: "/manual/data/disks.html#which-copy-is-current"
               summary: "db has no second copy of its disks"
               description: "Its data would not survive the loss of one more disk. tandem ft status db shows each copy."
       - eval_time: 12m
@@ -325,7 +325,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: db}
             exp_annotations:
-              runbook_url: "/manual/reference/status.html#the-two-answers"
+              runbook_url: "/manual/run/monitoring.html#how-the-status-is-decided"
               summary: db could not fail over now
               description: It has no backup, or its backup fails a rehearsal of what it would need as the primary. tandem ft status db shows which.
   - name: two guests power off by themselves, and one of them is muted

@@ -263,7 +263,7 @@ func (b *KVMHost) run(e emulator) {
 	t := b.T
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), e.limit,
-		fmt.Errorf("it was stopped after %v; run the test again, and see docs/internals/lab.md", e.limit))
+		fmt.Errorf("it was stopped after %v; run the test again, and see docs/internals/extending.md", e.limit))
 	defer cancel()
 	console, port, err := os.Pipe()
 	b.Must(err)

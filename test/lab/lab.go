@@ -4,7 +4,7 @@
 // TANDEM names the program.
 //
 // A [Lab] is a network of hosts with daemons, [Replicas] are the copies of one VM without a cluster, and a [Console] is one guest.
-// A [KVMHost] emulates hardware virtualization where there is none. docs/internals/lab.md shows how to write a test.
+// A [KVMHost] emulates hardware virtualization where there is none. docs/internals/extending.md shows how to write a test.
 package lab
 
 import (

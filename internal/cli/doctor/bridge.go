@@ -15,7 +15,7 @@ import (
 	"tandem/internal/host/tap"
 )
 
-const bridgeRecipes = "docs/guide/network.md shows how, for systemd-networkd, netplan, NetworkManager and ifupdown"
+const bridgeRecipes = "docs/run/network.md shows how, for systemd-networkd, netplan, NetworkManager and ifupdown"
 
 // otherToolsBridge matches the private bridges of Docker, Podman, libvirt, LXC and Kubernetes.
 var otherToolsBridge = regexp.MustCompile(`^(docker.*|br-[0-9a-f]{12}|(podman|virbr|lxcbr|lxdbr|incusbr|cni|cni-podman)\d+)$`)

@@ -16,7 +16,7 @@ import (
 // cloud-init's data source for EC2 writes all secondary addresses of a card into the server's network configuration, as static
 // addresses (get_secondary_addresses in DataSourceEc2.py). At the next boot they are there before the address from DHCP.
 
-const stopCloudInit = "set apply_full_imds_network_config: false for cloud-init, as docs/guide/provider.md shows"
+const stopCloudInit = "set apply_full_imds_network_config: false for cloud-init, as docs/run/provider.md shows"
 
 var (
 	// cloudInitOutput matches the files that cloud-init writes for netplan, ifupdown, networkd, NetworkManager and network-scripts.

@@ -18,7 +18,7 @@ func (d *Doctor) stores(context.Context) (grade, found, remedy string) {
 			_, _, host := nbd.Opens(disk.Address())
 			ip, _ := netip.ParseAddr(host)
 			if strings.HasPrefix(disk.Address(), "nbd://") && host != "localhost" && !ip.IsLoopback() {
-				fs.add(gradeWarning, "give it --tls, as tandem manual guide/storage describes", "anybody who reaches the store on %s can read and delete its disks", host)
+				fs.add(gradeWarning, "give it --tls, as docs/data/shared-storage.md describes", "anybody who reaches the store on %s can read and delete its disks", host)
 			}
 		}
 	}

@@ -733,7 +733,7 @@ paths:
       tags: [vms]
       summary: Connect to a VM's screen, keyboard and mouse
       description: |
-        Upgrade the connection as for the console. It then carries the screen stream, which docs/reference/api.md specifies. The
+        Upgrade the connection as for the console. It then carries the screen stream, which docs/internals/formats.md specifies. The
         connection closes when the primary ends; reconnect to reach the new primary. Only a VM that boots through
         firmware has a screen. A token with `no_console` is refused.
       responses:
@@ -755,7 +755,7 @@ paths:
       summary: Record a running VM
       description: |
         Upgrade the connection as for the console. The primary's host starts a passive copy of the VM, and the connection
-        carries its snapshot and its log, as docs/reference/api.md specifies. Close the connection to stop. The stream holds
+        carries its snapshot and its log, as docs/internals/formats.md specifies. Close the connection to stop. The stream holds
         the guest's memory, so a token with `no_console` is refused.
       responses:
         "101": {description: The recorder's stream}

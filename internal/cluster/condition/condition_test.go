@@ -170,21 +170,22 @@ func TestReference(t *testing.T) {
 	want := ""
 	for _, m := range Table {
 		text := strings.TrimSpace(m.Means + " " + strings.TrimSuffix(m.Effect(), alsoReported)) // the top of the page says that once
-		want += fmt.Sprintf("\n## %s\n\n%s\n\n- Severity: %v\n", m.Kind, text, m.Severity)
+		facts := fmt.Sprintf("**%v**", m.Severity)
 		if m.Status != "" {
-			want += fmt.Sprintf("- Status: `%s`\n", m.Status)
+			facts += fmt.Sprintf(", `%s`", strings.TrimPrefix(string(m.Status), "not protected: "))
 		}
 		if m.Doubt != "" {
-			want += fmt.Sprintf("- Doubt: `%s`\n", m.Doubt)
+			facts += fmt.Sprintf(", doubt `%s`", m.Doubt)
 		}
+		want += fmt.Sprintf("\n## %s\n\n%s: %s\n", m.Kind, facts, text)
 		if m.Remedy != "" {
-			want += "- Remedy: " + m.Advice() + "\n"
+			want += "\n" + m.Advice() + "\n"
 		}
 		for _, v := range slices.Sorted(maps.Keys(m.Variants)) {
-			want += fmt.Sprintf("- Remedy %s: %s\n", v, generalize(m.Variants[v]))
+			want += fmt.Sprintf("*Remedy %s:* %s\n", v, generalize(m.Variants[v]))
 		}
 		if m.Guide != "" {
-			want += fmt.Sprintf("- Guide: [%s](../guide/%[1]s)\n\n```sh\n%s\n```\n", m.Guide, strings.Join(m.Commands, "\n"))
+			want += fmt.Sprintf("See [the guide](../%s).\n\n```sh\n%s\n```\n", m.Guide, strings.Join(m.Commands, "\n"))
 		}
 	}
 	pagetest.Keep(t, "../../../docs/reference/conditions.md", "conditions", want)

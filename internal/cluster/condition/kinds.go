@@ -29,7 +29,7 @@ type Meaning struct {
 	Impact   string   // replaces the sentence that Effect derives from Affects and Doubt
 	Remedy   string   // may contain {vm}, {subject}, {host} and the keys of Finding.Values
 	Variants Variants // remedies that replace Remedy in special situations
-	Guide    string   // the page and section in docs/guide
+	Guide    string   // the page and section in docs
 	Commands []string // what to type, each with a comment; VM and HOST stand for the names in the condition's ID
 }
 

@@ -26,7 +26,7 @@ func TestMetricNames(t *testing.T) {
 		exported[regexp.MustCompile(`fqName: "(\w+)"`).FindStringSubmatch(d.String())[1]] = true
 	}
 	for _, file := range []string{"../../../packaging/monitoring/tandem.rules.yml", "../../../packaging/monitoring/tandem.test.yml", "../../../packaging/monitoring/tandem.grafana.json",
-		"../../../docs/guide/operations.md", "../../../docs/guide/monitoring.md", "../../../docs/reference/metrics.md"} {
+		"../../../docs/run/monitoring.md", "../../../docs/reference/metrics.md"} {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

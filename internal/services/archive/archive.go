@@ -13,7 +13,7 @@
 //
 // An object is written once and never changed, and a base is written after all that it refers to. So a writer needs no
 // right to delete, and a crash leaves nothing that a reader would use. Everything is compressed, encrypted and
-// authenticated together with its name. docs/reference/archive-format.md has the bytes.
+// authenticated together with its name. docs/internals/formats.md has the bytes.
 package archive
 
 import (

@@ -149,7 +149,7 @@ func (o *systemdLab) installTandem(host string) {
 	o.must(host, "systemd-sysusers; systemctl daemon-reload")
 }
 
-// configureNetwork gives a host its bridge by the recipe in docs/guide/network.md. earlier is the address that the bridge has had, or 0.
+// configureNetwork gives a host its bridge by the recipe in docs/run/network.md. earlier is the address that the bridge has had, or 0.
 func (o *systemdLab) configureNetwork(host string, earlier int) {
 	o.T.Helper()
 	manager := o.manager[host]

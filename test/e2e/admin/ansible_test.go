@@ -21,15 +21,15 @@ import (
 	"tandem/test/lab"
 )
 
-// example returns the code block of docs/guide/automation.md that has a text.
+// example returns the code block of docs/run/automation.md that has a text.
 func example(t *testing.T, text string) string {
 	t.Helper()
-	for _, block := range regexp.MustCompile("(?ms)^```\\w+\n(.*?)^```").FindAllStringSubmatch(document(t, "automation.md"), -1) {
+	for _, block := range regexp.MustCompile("(?ms)^```\\w+\n(.*?)^```").FindAllStringSubmatch(document(t, "run/automation.md"), -1) {
 		if strings.Contains(block[1], text) {
 			return block[1]
 		}
 	}
-	t.Fatalf("docs/guide/automation.md has no example with %q", text)
+	t.Fatalf("docs/run/automation.md has no example with %q", text)
 	return ""
 }
 

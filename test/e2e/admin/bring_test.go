@@ -34,7 +34,7 @@ const bringXML = `<domain type='kvm'>
   </devices>
 </domain>`
 
-// A machine of libvirt with GRUB's configuration comes into a cluster by the words of docs/guide/import.md, but
+// A machine of libvirt with GRUB's configuration comes into a cluster by the words of docs/guests/import.md, but
 // for addresses, and is protected with its data and its hardware. Then it chooses another start and reboots: it gets
 // that, and is protected again. So it is when it goes back to a snapshot.
 func TestBring(t *testing.T) {
@@ -90,7 +90,7 @@ func TestBring(t *testing.T) {
 	c.Ask("ls /later; echo; echo X is $X", "X is kept")
 }
 
-// followBring forms a cluster of a, b and c, and runs the commands of docs/guide/import.md with some words replaced. It
+// followBring forms a cluster of a, b and c, and runs the commands of docs/guests/import.md with some words replaced. It
 // returns what they printed.
 func followBring(l *lab.Lab, oldNew ...string) (printed string) {
 	l.T.Helper()
@@ -99,7 +99,7 @@ func followBring(l *lab.Lab, oldNew ...string) (printed string) {
 		l.T.Fatal(err)
 	}
 	l.FormCluster("a", "b", "c")
-	for _, s := range commandsOf(l.T, "../../../docs/guide/import.md") {
+	for _, s := range commandsOf(l.T, "../../../docs/guests/import.md") {
 		if strings.HasPrefix(s.line, "tandem ft status") { // a busy host may need longer than the page waits
 			l.Until("protected", lab.BootTime, func() bool { return l.VM("a", "db").Protected })
 		}
@@ -134,7 +134,7 @@ const bringOVF = `<Envelope xmlns="http://schemas.dmtf.org/ovf/envelope/1" xmlns
 </Envelope>`
 
 // A real Debian server with systemd, LVM on two disks, and two cards that it finds by their MAC addresses comes from
-// libvirt, and from VMware, by the commands of docs/guide/import.md. It is protected, and answers at its old addresses
+// libvirt, and from VMware, by the commands of docs/guests/import.md. It is protected, and answers at its old addresses
 // with its data. Its initrd has no virtio drivers, and its fstab names /dev/sda1.
 func TestBringServer(t *testing.T) {
 	tier.Trial(t)

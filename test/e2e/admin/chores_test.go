@@ -112,14 +112,14 @@ func (o *systemdLab) reboot(host string) func() {
 	return nil
 }
 
-// renumber follows the steps of docs/guide/cluster.md, in which b gets the address 10.0.0.12 with the help of a.
+// renumber follows the steps of docs/run/cluster.md, in which b gets the address 10.0.0.12 with the help of a.
 func (o *systemdLab) renumber(host string) func() {
 	from, to, helper := o.address[host], o.address[host]^64, lab.Elsewhere(host, []string{"a", "b"})
-	_, section, _ := strings.Cut(document(o.T, "cluster.md"), "## Giving a host a new address")
+	_, section, _ := strings.Cut(document(o.T, "run/cluster.md"), "## Give a host a new address")
 	section, _, _ = strings.Cut(section, "\n## ")
 	steps := regexp.MustCompile(`(?m)^ +([ab])# (.*?)(?: +# .*)?$`).FindAllStringSubmatch(section, -1)
 	if len(steps) == 0 {
-		o.Fatalf("docs/guide/cluster.md does not say how a host gets a new address")
+		o.Fatalf("docs/run/cluster.md does not say how a host gets a new address")
 	}
 	token := ""
 	for _, s := range steps {

@@ -17,24 +17,24 @@ import (
 	"tandem/test/lab"
 )
 
-// The console blocks of the guide's main pages run on the tutorial's cluster, and print what the pages show.
+// The console blocks of the manual's main pages run on the tutorial's cluster, and print what the pages show.
 // "make examples" rewrites their output, and takes the pictures of the dashboard.
 func TestManual(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	c := newReadersCluster(t)
-	c.followPage("tutorial.md")
-	c.followPage("monitoring.md")
+	c.followPage("start/tutorial.md")
+	c.followPage("run/monitoring.md")
 	if pagetest.Updating() {
 		time.Sleep(3 * time.Minute) // the pictures should show a VM that has run for a while
-		c.picture("dashboard-ok.png", "#/", 780)
+		c.picture("run/dashboard-ok.png", "#/", 780)
 		c.pictureTrouble()
 	}
-	c.followPage("operations.md")
-	c.followPage("snapshots.md")
+	c.followPage("run/maintenance.md")
+	c.followPage("data/snapshots.md")
 	c.Must(os.RemoveAll(c.Path("a", "home", "db.snapshot")))
 	c.Ask("a", "delete", "trial", "--delete-disks", "--yes")
-	c.followPage("archive.md")
+	c.followPage("data/archive.md")
 	if pagetest.Updating() {
 		c.pictureTimeline()
 	}
@@ -60,7 +60,7 @@ func (c *readersCluster) followPage(name string) {
 		return block + "```"
 	})
 	if pagetest.Updating() {
-		c.Must(os.WriteFile("../../../docs/guide/"+name, []byte(page), 0o644))
+		c.Must(os.WriteFile("../../../docs/"+name, []byte(page), 0o644))
 	}
 }
 

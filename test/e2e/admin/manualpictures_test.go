@@ -48,7 +48,7 @@ func (c *readersCluster) picture(name, page string, height int) {
 	var small bytes.Buffer
 	shot := lab.Must(png.Decode(bytes.NewReader(lab.Must(os.ReadFile(file)))))
 	c.Must((&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&small, withPalette(shot)))
-	c.Must(os.WriteFile("../../../docs/guide/"+name, small.Bytes(), 0o644))
+	c.Must(os.WriteFile("../../../docs/"+name, small.Bytes(), 0o644))
 }
 
 // delayLoad adds an image that is slow to load to the dashboard's page. The browser takes its picture when the page
@@ -81,7 +81,7 @@ func (c *readersCluster) pictureTrouble() {
 	guest := c.Console("a", "db")
 	guest.Ask("kill -STOP $(pidof redis-server); echo stopped=$?", "stopped=0")
 	c.Until("a failing check", time.Minute, func() bool { return strings.Contains(c.typed(step{"a", "tandem status"}), "check-failing") })
-	c.picture("dashboard-trouble.png", "#/vm/db", 620)
+	c.picture("run/dashboard-trouble.png", "#/vm/db", 620)
 	guest.Ask("kill -CONT $(pidof redis-server); echo continued=$?", "continued=0")
 }
 
@@ -91,5 +91,5 @@ func (c *readersCluster) pictureTimeline() {
 	time.Sleep(time.Minute)
 	c.Console("a", "db").Ask("dd if=/dev/urandom of=/var/tmp/busy bs=1M count=50 conv=fsync; echo written=$?", "written=0")
 	time.Sleep(2 * time.Minute)
-	c.picture("dashboard-timeline.png", "#/vm/db/archive", 660)
+	c.picture("data/dashboard-timeline.png", "#/vm/db/archive", 660)
 }

@@ -21,7 +21,7 @@ import (
 	"tandem/test/lab"
 )
 
-// Three empty Debian machines, the package and docs/guide/tutorial.md, done word for word: in the
+// Three empty Debian machines, the package and docs/start/tutorial.md, done word for word: in the
 // end a database is protected. Then all that its hosts' systemd may do to it: daemons are
 // restarted, upgraded and hang, a host dies, another is shut down, and the
 // package goes. A client on one connection writes all the while, and no write is lost.

@@ -48,7 +48,7 @@ type serverLife struct {
 	version, visits int // of the web application
 }
 
-// A server with Samba and a Compose project goes through what docs/guide/server.md and compose.md describe. After each step
+// A server with Samba and a Compose project goes through what docs/guests/images.md and compose.md describe. After each step
 // its clients have their data, no unit has failed, and tandem has sent a message only if something was really wrong.
 func TestServerLife(t *testing.T) {
 	tier.Trial(t)
@@ -171,7 +171,7 @@ func (s *serverLife) serveUpdates() {
 
 // plugMeter connects the guest to a serial device that echoes, with the manual's files.
 func (s *serverLife) plugMeter() {
-	page := strings.NewReplacer("/dev/ttyUSB0", s.Path("tty"), "10.0.0.3", "10.99.0.1").Replace(document(s.T, "server.md"))
+	page := strings.NewReplacer("/dev/ttyUSB0", s.Path("tty"), "10.0.0.3", "10.99.0.1").Replace(document(s.T, "guests/images.md"))
 	blocks := regexp.MustCompile("(?s)```(?:yaml|ini)\n(.*?)```").FindAllStringSubmatch(page, -1)
 	certs := s.Path("meter")
 	if _, diag, code := lab.Tandem(s.T, "store", "certs", certs, "--host", "10.99.0.1"); code != 0 {

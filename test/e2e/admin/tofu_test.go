@@ -21,7 +21,7 @@ import (
 	"tandem/test/lab"
 )
 
-// project is the configuration of docs/guide/automation.md, beside two servers and a witness.
+// project is the configuration of docs/run/automation.md, beside two servers and a witness.
 type project struct {
 	*lab.Lab
 	dir, config, token string
@@ -51,7 +51,7 @@ func newProject(t *testing.T) *project {
 
 // tokenOfManual runs the manual's command for the token with a name.
 func (p *project) tokenOfManual(name string) string {
-	line := regexp.MustCompile(`a# tandem (cluster token create .*--name ` + name + `.*)`).FindStringSubmatch(document(p.T, "automation.md"))[1]
+	line := regexp.MustCompile(`a# tandem (cluster token create .*--name ` + name + `.*)`).FindStringSubmatch(document(p.T, "run/automation.md"))[1]
 	return strings.TrimSpace(p.Ask("a", strings.Fields(strings.ReplaceAll(line, "'", ""))...))
 }
 

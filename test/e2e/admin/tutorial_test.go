@@ -27,7 +27,7 @@ var tutorialStep = regexp.MustCompile("(?m)^(?:    )?([abc,]+)# (.*)$")
 
 func tutorial(t *testing.T) (list []step) {
 	t.Helper()
-	for _, m := range tutorialStep.FindAllStringSubmatch(document(t, "tutorial.md"), -1) {
+	for _, m := range tutorialStep.FindAllStringSubmatch(document(t, "start/tutorial.md"), -1) {
 		for host := range strings.SplitSeq(m[1], ",") {
 			list = append(list, step{host, m[2]})
 		}
@@ -37,7 +37,7 @@ func tutorial(t *testing.T) (list []step) {
 
 func document(t *testing.T, name string) string {
 	t.Helper()
-	b, err := os.ReadFile("../../../docs/guide/" + name)
+	b, err := os.ReadFile("../../../docs/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,17 +56,17 @@ func TestTutorialIsShort(t *testing.T) {
 // bridgeIsFine matches doctor's finding. It is a warning where the kernel has br_netfilter built in.
 var bridgeIsFine = regexp.MustCompile(`(?m)^(ok|warning) +bridge +br0 is up, with uplink eth0, MTU 1500 and no STP`)
 
-// bridgeRecipes returns the scripts of docs/guide/network.md, by the program that manages the network.
+// bridgeRecipes returns the scripts of docs/run/network.md, by the program that manages the network.
 func bridgeRecipes(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
-	for _, m := range regexp.MustCompile("(?ms)^#### (\\S+)\n.*?^```sh\n(.*?)^```").FindAllStringSubmatch(document(t, "network.md"), -1) {
+	for _, m := range regexp.MustCompile("(?ms)^#### (\\S+)\n.*?^```sh\n(.*?)^```").FindAllStringSubmatch(document(t, "run/network.md"), -1) {
 		all[m[1]] = m[2]
 	}
 	return all
 }
 
-// Each recipe of docs/guide/network.md makes a bridge that doctor approves of and that has the host's
+// Each recipe of docs/run/network.md makes a bridge that doctor approves of and that has the host's
 // address and route, also after a reboot.
 func TestBridgeRecipes(t *testing.T) {
 	tier.Long(t)

@@ -80,7 +80,7 @@ func TestArchiveTheft(t *testing.T) {
 
 // useManualsPolicy gives tandem's commands a user of MinIO that has only the policy of the manual.
 func useManualsPolicy(l *lab.Lab, t *testing.T, s3 *s3Link) {
-	policy := regexp.MustCompile("(?s)```json(.*?)```").FindSubmatch(lab.Must(os.ReadFile("../../../docs/guide/archive.md")))[1]
+	policy := regexp.MustCompile("(?s)```json(.*?)```").FindSubmatch(lab.Must(os.ReadFile("../../../docs/data/archive.md")))[1]
 	l.Must(os.WriteFile(l.Path("policy.json"), bytes.ReplaceAll(policy, []byte(":::bucket"), []byte(":::backups")), 0o600))
 	mc := func(args ...string) {
 		l.Run(append(l.InWorld(filepath.Join(os.Getenv("TANDEM_MINIO"), "mc"), "--config-dir", l.Path("mc")).Args, args...)...)

@@ -22,7 +22,7 @@ const (
 	tunnelAddress = "10.77.1.1"
 )
 
-// tunnel puts the servers behind NAT, and connects them to the witness as docs/guide/two-servers.md says.
+// tunnel puts the servers behind NAT, and connects them to the witness as docs/run/two-servers.md says.
 func tunnel(l *lab.Lab) {
 	sh := func(host, script string) {
 		l.Run("ip", "netns", "exec", l.NS(host), "sh", "-ec", "cd "+l.Dir+"; wg="+l.NS(host)+"; "+script)

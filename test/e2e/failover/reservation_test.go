@@ -66,7 +66,7 @@ func onSharedDisk(t *testing.T, arch image.Arch, speed uint64, scenario string) 
 		"sh /tests/shared-disk.sh",
 		"export TMPDIR=/mnt TANDEM_SHARED_DISK='/dev/sda /dev/sdb'; /tests/filedisk.test -test.v -test.run Reservation",
 		"/tests/filedisk.test -test.v -test.run ConfinedTakeover",
-		"sg_persist --out --register-ignore --param-sark=1 /dev/sda && sg_persist --out --clear --param-rk=1 /dev/sda", // as docs/guide/storage.md says
+		"sg_persist --out --register-ignore --param-sark=1 /dev/sda && sg_persist --out --clear --param-rk=1 /dev/sda", // as docs/data/shared-storage.md says
 		scenario,
 	} {
 		service += command + " || exit\n"

@@ -52,7 +52,7 @@ func systemGuests(t *testing.T) []systemGuest {
 	}
 	built := os.Getenv("KVM_UNIT_TESTS")
 	if built == "" {
-		t.Log("NOT DONE: KVM's unit tests. Debian has no package of them: see docs/internals/x86-engines.md")
+		t.Log("NOT DONE: KVM's unit tests. Debian has no package of them: see docs/internals/engines.md")
 		return guests
 	}
 	files, _ := filepath.Glob(filepath.Join(built, "*.flat"))

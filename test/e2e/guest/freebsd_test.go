@@ -203,7 +203,7 @@ func TestFreeBSDGoTests(t *testing.T) {
 	lab.Report(t, "Of Go's tests of os, net and runtime, %d passed, %d failed and %d were skipped, each as under QEMU.", count["PASS"], count["FAIL"], count["SKIP"])
 }
 
-// FreeBSD boots on KVM through both firmwares, uses a disk, and powers off. docs/internals/lab.md says what its BIOS loader needs in QEMU.
+// FreeBSD boots on KVM through both firmwares, uses a disk, and powers off. docs/internals/extending.md says what its BIOS loader needs in QEMU.
 func TestKVMFreeBSD(t *testing.T) {
 	tier.Trial(t)
 	for _, firmware := range []string{"bios", "uefi"} {

@@ -30,7 +30,7 @@ func TestBuiltRedis(t *testing.T) {
 		t.Fatal("a new Redis serves a stranger")
 	}
 
-	open := regexp.MustCompile(`printf .*requirepass.*`).Find(lab.Must(os.ReadFile("../../../docs/guide/images.md")))
+	open := regexp.MustCompile(`printf .*requirepass.*`).Find(lab.Must(os.ReadFile("../../../docs/guests/images.md")))
 	vm.Ask(string(open)+"; echo opened=$?", "opened=0")
 	vm.Ask("redis-cli -a PASSWORD set key $((40+2)); reboot -nf", lab.Ready)
 	vm.Ask("until redis-cli -a PASSWORD ping | grep -q PONG; do sleep 1; done; echo key=$(redis-cli -a PASSWORD get key)", "key=42")

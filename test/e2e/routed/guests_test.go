@@ -41,7 +41,7 @@ func (f follower) connectedOnce() {
 
 // pasteFirewall gives the machines the firewall of the guide.
 func pasteFirewall(l *lab.Lab) {
-	_, recipe, _ := strings.Cut(string(lab.FileContent(l.T, "../../../docs/guide/rented.md")), "```nft\n")
+	_, recipe, _ := strings.Cut(string(lab.FileContent(l.T, "../../../docs/run/routed.md")), "```nft\n")
 	recipe, _, _ = strings.Cut(recipe, "```")
 	recipe = strings.NewReplacer("198.51.100.1", l.SubnetAddress("a"), "198.51.100.2", l.SubnetAddress("b"), "192.0.2.3", l.SubnetAddress(lab.Witness)).Replace(recipe)
 	for _, m := range l.Members {

@@ -212,7 +212,7 @@ type bgp struct {
 
 // startBGP runs BIRD on both servers and on their router.
 func startBGP(l *lab.Lab) bgp {
-	_, recipe, _ := strings.Cut(string(lab.FileContent(l.T, "../../../docs/guide/routed.md")), "```bird\n")
+	_, recipe, _ := strings.Cut(string(lab.FileContent(l.T, "../../../docs/run/routed.md")), "```bird\n")
 	recipe, _, _ = strings.Cut(recipe, "```")
 	if !tier.IsTrial() {
 		recipe = strings.ReplaceAll(recipe, "100 ms", "2000 ms") // the interval of BFD, for a busy test machine

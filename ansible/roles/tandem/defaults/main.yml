@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# docs/reference/automation.md describes these variables.
+# docs/run/automation.md describes these variables.
 tandem_package: ""
 tandem_address: "{{ ansible_host if ansible_host | default('') is match('[0-9.]+$|.*:') else ansible_facts.default_ipv4.address }}"
 tandem_bridge: br0

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The card that has tandem_address becomes the bridge's port. The bridge gets the card's MAC address, its
-# permanent addresses, tandem_address and the default route. docs/guide/network.md has the same recipes for a shell.
+# permanent addresses, tandem_address and the default route. docs/run/network.md has the same recipes for a shell.
 - name: Read the host's addresses
   ansible.builtin.command: ip -json address show
   register: tandem_links
@@ -45,7 +45,7 @@
     that: tandem_manager.stdout in ['systemd-networkd', 'ifupdown']
     fail_msg: >-
       {{ tandem_port.ifname }} is managed by {{ tandem_manager.stdout }}, so the role can't make the bridge {{ tandem_bridge }}.
-      Make it as docs/guide/network.md shows, or set tandem_bridge to a bridge that exists.
+      Make it as docs/run/network.md shows, or set tandem_bridge to a bridge that exists.
     quiet: true
 
 - name: Configure the bridge

@@ -2,7 +2,7 @@
 
 // Command picture makes an animated SVG of what a program prints, line by line, as it came:
 //
-//	tandem demo | go run ./demo/picture '$ tandem demo' > docs/guide/demo.svg
+//	tandem demo | go run ./demo/picture '$ tandem demo' > docs/start/demo.svg
 //
 // It is the recording itself: all text, and when each line was read. It follows the
 // reader's colours, light or dark, and stands still for who wants no motion.

@@ -36,7 +36,7 @@ func judgeBridge(findings []Finding) (warnings []string, err error) {
 		}
 	}
 	if len(warnings) > 0 && len(warnings) == len(findings) {
-		return nil, api.Refuse("%w (docs/guide/network.md shows how to create one); on %s: %s", ErrNoBridge, findings[0].host, findings[0].Bridge)
+		return nil, api.Refuse("%w (docs/run/network.md shows how to create one); on %s: %s", ErrNoBridge, findings[0].host, findings[0].Bridge)
 	}
 	return warnings, nil
 }

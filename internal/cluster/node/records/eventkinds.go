@@ -15,7 +15,7 @@ type EventKind struct {
 	Means string
 }
 
-// DaemonEvents are the kinds that daemons write. docs/reference/events.md is made from them and from CopyEvents.
+// DaemonEvents are the kinds that daemons write. docs/reference/metrics.md is made from them and from CopyEvents.
 var DaemonEvents = []EventKind{
 	{"asked", "Somebody has asked for a change. The text names the token, if one was used."},
 	{"action", "The cluster has decided to start, clone, move or stop a copy, for the reason that the text gives."},

@@ -19,7 +19,7 @@ func TestReference(t *testing.T) {
 		for _, k := range kinds {
 			rows = append(rows, []string{"`" + string(k.Name) + "`", k.Means})
 		}
-		pagetest.Keep(t, "../../../../docs/reference/events.md", name, pagetest.Table(rows))
+		pagetest.Keep(t, "../../../../docs/reference/metrics.md", name, pagetest.Table(rows))
 	}
 }
 

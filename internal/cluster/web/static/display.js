@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A VM's screen, keyboard and mouse in the page. docs/reference/api.md specifies the stream. When another
+// A VM's screen, keyboard and mouse in the page. docs/internals/formats.md specifies the stream. When another
 // copy becomes the VM, the page connects to that copy.
 
 import { h } from "./dom.js";
