@@ -31,7 +31,7 @@ chaos: build ## kill a replica at N random moments of a load
 # faults; otherwise for seconds, among many. The garbage collector may take its time.
 SEED ?= 0
 SEEDS ?= $(if $(filter command line,$(origin SEED)),1,1000)
-#> computing: [simulated clusters](../reference/RELIABILITY.md#simulation), with constant faults
+#> computing: [simulated clusters](../reference/RELIABILITY.md), with constant faults
 #> computing LONG=1 HOURS=300: the same for hours, with occasional faults
 #> computing SEVERAL=1 SEEDS=200: the same with several backups, planned moves and double faults
 #> computing CHECKPOINTS=1 SEEDS=200: the same with checkpoints, as on KVM
@@ -41,7 +41,7 @@ sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1
 		$(if $(HOURS),-hours $(HOURS),-seeds $(SEEDS)) $(if $(filter 1,$(SEEDS)),-trace)
 
 sequences: SEEDS = $(if $(filter command line,$(origin SEED)),1,200)
-#> waiting root SEEDS=6: hosts and free space, during [random commands](../reference/RELIABILITY.md#commands-that-handle-data)
+#> waiting root SEEDS=6: hosts and free space, during [random commands](../reference/RELIABILITY.md)
 sequences: hooked ## random commands on real clusters while hosts go down and disks fill: SEED=n, SEEDS=n, STEPS=n; as root
 	$(E2E:trial=long)/commands -run TestSequences \
 		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
@@ -55,13 +55,13 @@ FUZZTIME ?= 10s
 fuzz: ## each fuzz target of the tree for FUZZTIME; FUZZ=words picks some
 	GO=$(GO) test/fuzz.sh $(FUZZTIME) '$(FUZZ)'
 
-#> computing: tandem's own code, with [planted bugs](../reference/RELIABILITY.md#planted-bugs)
+#> computing: tandem's own code, with [planted bugs](../reference/RELIABILITY.md)
 mutants: ## plant known bugs, one at a time: the tests must find each; MUTANT=words picks some
 	$(GO) run ./test/mutants -run '$(MUTANT)'
 
 # Each property of the model holds; without any one of the rules one does not.
 model: TOOLS = spin gcc libc6-dev
-#> computing: [the protocol's rules](../reference/RELIABILITY.md#model-checking), in all interleavings
+#> computing: [the protocol's rules](../reference/RELIABILITY.md), in all interleavings
 model: tools ## check the models of the protocol, of the relay, of kept memory and of the tie-breaker
 	@mkdir -p bin/model && cd bin/model && \
 	model=golive; pan() { spin -a $$1 $$(find $(CURDIR)/internal -name $$model.pml) >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
@@ -101,7 +101,7 @@ chaos-cluster: build ## lose a host of three, N times, under a client's load; as
 chaos-cluster-moves: build ## move a copy in a cluster N times under load, and kill any copy during each move; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestChaosClusterMoves
 
-#> waiting root N=9: the power of [two servers and a witness](../reference/RELIABILITY.md#two-servers-and-a-witness)
+#> waiting root N=9: the power of [two servers and a witness](../reference/RELIABILITY.md)
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestPowerLoss
 
@@ -164,7 +164,7 @@ generation: build ## Linux reseeds its random numbers at a resume and not at a f
 spare: build ## a cluster of four hosts loses one for good; as root
 	$(E2E)/cluster -run 'TestSpare$$'
 
-#> alone root memory=20: [a large guest](../reference/RELIABILITY.md#real-sizes) that rewrites its memory and disk
+#> alone root memory=20: [a large guest](../reference/RELIABILITY.md) that rewrites its memory and disk
 busy-guest: build ## a guest of 8 GiB rewrites its memory and disk, gets a backup over 1 Gbit/s, and fails over; as root
 	$(E2E)/failover -run TestSizeBusyGuest
 
@@ -179,7 +179,7 @@ many-vms: build ## 30 VMs on two servers, one of which loses power; as root
 idle-daemon: build ## the CPU time of the daemons of an idle cluster; as root
 	$(E2E)/failover -run TestSizeIdleDaemon
 
-#> alone root N=10: the primary's process [in a cluster](../reference/RELIABILITY.md#hosts-of-a-cluster)
+#> alone root N=10: the primary's process [in a cluster](../reference/RELIABILITY.md)
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestFailovers
 
@@ -244,7 +244,7 @@ bin/appliance: | tools
 
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
 SEEDED = TANDEM_ROUNDS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(E2E)
-#> waiting N=12: primaries [under PostgreSQL](../reference/RELIABILITY.md#databases-and-files-under-kills)
+#> waiting N=12: primaries [under PostgreSQL](../reference/RELIABILITY.md)
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
 	$(SEEDED)/failover -run TestChaosPostgres
 
@@ -263,20 +263,20 @@ chaos-fio: build ## kill the primary N times under fio with verify=crc32c: no mi
 # The plot and the table are SOAK.svg and SOAK.md, anew after each failure.
 SOAK ?= bin/soak
 soak: HOURS ?= 2
-#> waiting root HOURS=2: [the tutorial's guest with an archive](../reference/RELIABILITY.md#soak-test), once a minute
+#> waiting root HOURS=2: [the tutorial's guest with an archive](../reference/RELIABILITY.md), once a minute
 soak: build ## the tutorial's guest with an archive and a mixed load, with a failure a minute, for HOURS; as root
 	TANDEM_DURATION=$(HOURS)h TANDEM_SOAK=$(abspath $(SOAK)) $(E2E)/failover -run TestSoak
 
 MINUTES ?= 10
-#> waiting root MINUTES=1: [either copy, for moments](../reference/RELIABILITY.md#no-needless-failovers)
+#> waiting root MINUTES=1: [either copy, for moments](../reference/RELIABILITY.md)
 suspicion: build ## stop replicas for up to 200 ms again and again on busy cores, for MINUTES; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestBusyPair/suspicion
 
-#> waiting root: [a backup's supply of CPU time](../reference/RELIABILITY.md#a-slow-backup)
+#> waiting root: [a backup's supply of CPU time](../reference/RELIABILITY.md)
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
 	$(E2E)/failover -run TestBusyPair/slow
 
-#> computing SAMPLE=50 SEEDS=100: the machines and the LAN of [a simulated cluster](../reference/RELIABILITY.md#the-status-against-the-truth), and an operator's commands
+#> computing SAMPLE=50 SEEDS=100: the machines and the LAN of [a simulated cluster](../reference/RELIABILITY.md), and an operator's commands
 truth: ## real daemons on simulated machines: SAMPLE scenarios of the LAN and SEEDS random ones; SCENARIO='text' traces one
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run 'TestRules$(if $(SCENARIO),,|TestSeeds)' ./test/truth -args -sample $(or $(SAMPLE),20) -seeds $(or $(SEEDS),40) -scenario '$(SCENARIO)'
 
@@ -302,7 +302,7 @@ truth-real: tools build ## a sample of those scenarios on real daemons, or the o
 	TANDEM_SCENARIO='$(SCENARIO)' $(E2E)/failover -parallel 3 -run TestTruth
 
 half-dead: N = 10
-#> waiting root N=2: [one part of a machine](../reference/RELIABILITY.md#servers-that-are-half-dead) at a time, and then random pairs
+#> waiting root N=2: [one part of a machine](../reference/RELIABILITY.md) at a time, and then random pairs
 half-dead: build ## each fault of a half-dead server on each machine, then N random pairs of them; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks'
 
@@ -319,7 +319,7 @@ calls: tools build ## calls, Modbus polls and datagrams through moves, kills and
 false-alarms: tools build ## count the false alarms of --failover-time 50ms with a busy guest, for MINUTES; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestFalseAlarms
 
-#> waiting root N=2: a service, servers and the whole site, beside [an outside client's log](../reference/RELIABILITY.md#the-record-of-outages)
+#> waiting root N=2: a service, servers and the whole site, beside [an outside client's log](../reference/RELIABILITY.md)
 report: build ## N rounds of faults in a random order: the record of outages must agree with an outside client; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestReportAgainstClient
 
@@ -359,7 +359,7 @@ kvm-beds: tools build ## Debian 12 and 13 boot with BIOS and UEFI and lose their
 		test -z "$$failed" || { echo "These runs failed:$$failed." | $(FOUND); exit 1; }
 
 divergence: TOOLS = busybox-static stress-ng openssl seabios grub-common grub-pc-bin xorriso
-#> computing: [the JITs' slices and caches](../reference/RELIABILITY.md#the-engines), under Linux and Xen
+#> computing: [the JITs' slices and caches](../reference/RELIABILITY.md), under Linux and Xen
 divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, against the interpreter: SEED=n, SEEDS=n, GUEST=regexp, RECORDING=file, KVM_UNIT_TESTS=dir
 	TANDEM_KEEP=$(CURDIR)/bin/divergence TANDEM_ROUNDS=$(if $(filter command line,$(origin SEEDS)),$(SEEDS),1) \
 		$(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) TANDEM_RECORDING=$(abspath $(RECORDING)) KVM_UNIT_TESTS=$(abspath $(KVM_UNIT_TESTS)) \
@@ -400,7 +400,7 @@ lan: build ## after a failover, a switch finds keepalived, a container and a VLA
 admin: N = 200
 admin: TOOLS = mmdebstrap systemd-container iproute2
 admin: ARCHES = $(shell $(GO) env GOARCH)
-#> waiting root N=12: hosts with systemd, by [routine work](../reference/RELIABILITY.md#routine-work-on-hosts)
+#> waiting root N=12: hosts with systemd, by [routine work](../reference/RELIABILITY.md)
 admin: tools packages bin/debian-network.tar ## N random chores of an administrator on machines with systemd: SEED=n; as root
 	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(SEEDED)/admin -run 'TestAdministration$$'
 

@@ -28,8 +28,8 @@ var (
 
 // others are flags of every command, of fio, and of the benchmarks.
 var others = map[string]bool{"help": true, "direct": true,
-	"against": true, "apart": true, "beside": true, "connections": true, "engines": true, "exchange": true, "only": true, "other": true,
-	"protected": true, "rebuild": true, "rounds": true, "same-rate": true, "set": true, "warm-up": true}
+	"against": true, "beside": true, "connections": true, "engines": true, "exchange": true, "only": true, "other": true,
+	"protected": true, "rebuild": true, "rounds": true, "set": true, "warm-up": true}
 
 // Documents show commands and flags that there are.
 func TestDocuments(t *testing.T) {
