@@ -411,3 +411,14 @@ func TestSocket(t *testing.T) {
 		_, _, err = c.ReadMessage()
 	}
 }
+
+// Anybody can try to log in, and such requests are not counted. So the server does not keep a large one in memory.
+func TestLargeLogin(t *testing.T) {
+	f := newFixture(t, 10)
+	text, _ := f.token(client.View, time.Hour)
+	for spaces, want := range map[int]int{100: http.StatusOK, 100_000: http.StatusBadRequest} {
+		if resp, _ := f.ask(t, "POST", "/v1/session", `{"token": "`+text+strings.Repeat(" ", spaces)+`"}`); resp.StatusCode != want {
+			t.Errorf("a token with %d spaces: status %d, want %d", spaces, resp.StatusCode, want)
+		}
+	}
+}

@@ -63,8 +63,12 @@ func cookie(value string, age int) *http.Cookie {
 
 func getSession(r *http.Request) (any, error) { return Who(r.Context()), nil }
 
+// maxLogin bounds the bytes of a login. Anybody can send very many at once, and each is kept in memory until it is complete.
+const maxLogin = 4 << 10
+
 // postSession logs a browser in.
 func (s *Server) postSession(w http.ResponseWriter, r *http.Request) {
+	r.Body = http.MaxBytesReader(w, r.Body, maxLogin)
 	Answer(func(r *http.Request) (any, error) {
 		q, err := Read[struct {
 			Token string `json:"token"`
