@@ -84,6 +84,9 @@ func (dr *Drives) Attach(ctx context.Context, name string, q client.AttachReques
 }
 
 func checkAttach(q client.AttachRequest) error {
+	if err := vmspec.CheckSize(client.Spec{Disks: []client.Disk{q.Disk}}, client.Spec{}); err != nil {
+		return api.Refuse("%w", err)
+	}
 	if q.Disk.Bus() != "" {
 		return api.Refuse("disk %s: an attached disk gets the bus of its drive: leave out bus=", q.Disk)
 	}
