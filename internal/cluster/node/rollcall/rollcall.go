@@ -145,7 +145,7 @@ func (c *Caller) Callers() map[string]split.Report {
 }
 
 func (c *Caller) ask(ctx context.Context, self split.Standing, to Server) (r split.Report, answered bool) {
-	q := call{Standing: self, Vouchers: map[string][]byte{}}
+	q := call{Standing: forCall(self), Vouchers: map[string][]byte{}}
 	for _, o := range c.records.Last().Origins {
 		q.Vouchers[o.Cluster] = o.Voucher
 	}
@@ -178,10 +178,17 @@ func (c *Caller) ask(ctx context.Context, self split.Standing, to Server) (r spl
 	return r, true
 }
 
+// forCall leaves out the VMs that only an answer needs. A standing lists all VMs that were ever deleted, which may be more than
+// a request can hold. The server that is called reads no more of them than their outline.
+func forCall(s split.Standing) split.Standing {
+	s.VMs = outline(s).VMs
+	return s
+}
+
 // ReleaseOf asks a server of this cluster which release it runs.
 func (c *Caller) ReleaseOf(ctx context.Context, to client.Machine) (release.Number, error) {
 	var a answer
-	if err := c.keyring.Post(ctx, to, Route, call{Standing: c.own()}, &a); err != nil {
+	if err := c.keyring.Post(ctx, to, Route, call{Standing: forCall(c.own())}, &a); err != nil {
 		return 0, err
 	}
 	if a.Verdict != known {
