@@ -232,7 +232,7 @@ licences: $(GO_LICENSES) ## refuse a dependency whose licence the packages can't
 	$(NOTICES) >/dev/null && $(PROVIDER_NOTICES) >/dev/null
 
 # A program like this needs no C library, so a package is for any distribution.
-NFPM = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
+NFPM = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 ARCHES ?= amd64 arm64 riscv64
 DIST ?= dist
 # A version in development sorts before its release, and after those of earlier commits.
