@@ -86,6 +86,7 @@ type Storage struct {
 	// Only the controller of the replicas uses these fields.
 	storage  registry.Storage // of this host, as it was last scanned
 	measured time.Time
+	hasMany  bool // the last report had more than manyDisks
 }
 
 // NewStorage connects a Storage to the parts that it uses.
@@ -243,6 +244,7 @@ func (sg *Storage) ReportStorage(ctx context.Context, c *etcd.Client, s *registr
 		return
 	}
 	if !reflect.DeepEqual(s.Storage[sg.records.Self()], sg.storage) {
+		sg.warnOfManyDisks(ctx, c)
 		_ = c.SaveStorage(ctx, s, sg.records.Self(), &sg.storage) // the next turn tries again
 		s.Storage[sg.records.Self()] = sg.storage
 	}
