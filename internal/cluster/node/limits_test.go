@@ -39,7 +39,7 @@ func TestLargeSettings(t *testing.T) {
 	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
 		ctx, long := d.Context(), strings.Repeat("x", 100_000)
 		old := client.VM{Name: "old", Made: time.Now(), Revision: 1, Spec: client.Spec{Kernel: "/kernel", CPUs: 1, Memory: 64 << 20,
-			Append: long, Host: long, Labels: []string{long, "ssd"}, Groups: slices.Repeat([]string{"web"}, 300)}}
+			Append: long, Host: long, Labels: []string{long, "ssd", client.ReplicatedLabel}, Groups: slices.Repeat([]string{"web"}, 300)}}
 		d.must(d.other.CreateVM(ctx, d.load(), old, registry.Secrets{}))
 		set := func(field string, value any) error {
 			text, _ := json.Marshal(value)
@@ -47,15 +47,19 @@ func TestLargeSettings(t *testing.T) {
 			return err
 		}
 		_, err := d.creator.Create(ctx, client.CreateRequest{Name: "new", Spec: old.Spec})
-		wantRefusal(d.T, "create", err, vmspec.MaxValue)
+		wantRefusal(d.T, "create", err, vmspec.MaxAppend)
 		_, err = d.creator.Clone(ctx, "old", client.CloneRequest{Name: "new", Append: new(long + "y")})
-		wantRefusal(d.T, "clone", err, vmspec.MaxValue)
+		wantRefusal(d.T, "clone", err, vmspec.MaxAppend)
 		_, err = d.editor.Pin(ctx, "old", client.PinRequest{Image: long})
 		wantRefusal(d.T, "pin", err, vmspec.MaxValue)
 		wantRefusal(d.T, "a label", set("labels", []string{long + "y"}), vmspec.MaxName)
 		wantRefusal(d.T, "more groups", set("groups", append(old.Spec.Groups, "db")), vmspec.MaxValues)
 
 		d.must(errors.Join(set("cpus", 2), set("labels", []string{long}), set("groups", old.Spec.Groups[1:]), set("append", "quiet")))
+
+		labels := slices.Repeat([]string{"ssd"}, vmspec.MaxValues)
+		d.must(set("labels", labels))
+		wantRefusal(d.T, "one more label beside the daemon's own", set("labels", append(labels, "gpu")), vmspec.MaxValues)
 		old.Name = "restored"
 		_, err = d.creator.Restore(ctx, client.RestoreRequest{VM: &old})
 		d.must(err)

@@ -14,14 +14,15 @@ import (
 
 // Limits of a VM's settings. Every daemon keeps all settings in memory.
 const (
-	MaxValue  = 4096     // bytes of one value, which is the longest path, and twice what Linux reads of its command line
+	MaxValue  = 4096     // bytes of one value, which is the longest path
+	MaxAppend = 1536     // Linux hangs before its first message if its command line, with the image's part, has over 2,047 bytes
 	MaxName   = 255      // bytes of a label, a group or the name of a host
 	MaxValues = 256      // of a setting that may be repeated
 	MaxList   = 32 << 10 // bytes of all those values
 )
 
-// names are the fields of client.Spec whose values are limited by MaxName.
-var names = []string{"host", "labels", "groups"}
+// shorter has the fields of client.Spec whose values have a lower limit than MaxValue.
+var shorter = map[string]int{"host": MaxName, "labels": MaxName, "groups": MaxName, "append": MaxAppend}
 
 // CheckSize refuses settings that are too large. Earlier releases had no limits, so it accepts whatever the VM had before, in was.
 // It comes before the other checks, whose errors repeat the value.
@@ -29,10 +30,7 @@ func CheckSize(now, was client.Spec) error {
 	before := reflect.ValueOf(was)
 	for field, value := range reflect.ValueOf(now).Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-		longest := MaxValue
-		if slices.Contains(names, name) {
-			longest = MaxName
-		}
+		longest := cmp.Or(shorter[name], MaxValue)
 		if err := CheckValues(cmp.Or(flagOf(name), name), texts(value), texts(before.FieldByIndex(field.Index)), longest); err != nil {
 			return err
 		}

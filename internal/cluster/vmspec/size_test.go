@@ -14,7 +14,8 @@ import (
 // Every text and every list in a Spec has a limit, which does not apply to what the VM had before.
 func TestEverySettingHasALimit(t *testing.T) {
 	long := strings.Repeat("x", MaxValue+1)
-	specs := []client.Spec{{Pins: &client.Pins{Kernel: long}}, {Groups: []string{long[:MaxName+1]}}, {Allow: slices.Repeat([]string{long[:1000]}, 100)}}
+	specs := []client.Spec{{Pins: &client.Pins{Kernel: long}}, {Groups: []string{long[:MaxName+1]}}, {Append: long[:MaxAppend+1]},
+		{Allow: slices.Repeat([]string{long[:1000]}, 100)}}
 	for field := range reflect.TypeFor[client.Spec]().Fields() {
 		with := func(v reflect.Value) {
 			var s client.Spec
@@ -40,7 +41,7 @@ func TestEverySettingHasALimit(t *testing.T) {
 			t.Errorf("spec %d, unchanged: %v", i, err)
 		}
 	}
-	if err := CheckSize(client.Spec{Append: long[:MaxValue], Host: long[:MaxName], Groups: make([]string, MaxValues)}, client.Spec{}); err != nil {
+	if err := CheckSize(client.Spec{Append: long[:MaxAppend], Kernel: long[:MaxValue], Host: long[:MaxName], Groups: make([]string, MaxValues)}, client.Spec{}); err != nil {
 		t.Error(err)
 	}
 }

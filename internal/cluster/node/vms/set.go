@@ -65,7 +65,11 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := vmspec.Apply(q.Settings, &v.Spec, off); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
-	if err := vmspec.CheckSize(v.Spec, was); err != nil {
+	given := was
+	if q.Settings["labels"] != nil {
+		given.Labels = was.OperatorLabels() // the daemon's own labels leave no room for more
+	}
+	if err := vmspec.CheckSize(v.Spec, given); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
 	specs.AssignPrivate(s, v)
