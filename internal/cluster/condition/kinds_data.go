@@ -17,6 +17,10 @@ var (
 	DisksAway = dataKinds.declare("disks-away", Meaning{Severity: info,
 		Means: "No host that is up has the current copy of the replicated disks.",
 		Guide: "run/failures.md#all-machines-have-lost-power", Commands: []string{seeWait, seeEvents}})
+	DisksLost = dataKinds.declare("disks-lost", Meaning{Severity: warning, Message: notify.Attention,
+		Means:  "The server that had the current copy of the replicated disks was removed or replaced, so the VM can't start.",
+		Remedy: "Restore {vm} from its archive or a snapshot, start it from a stale copy, or delete it.",
+		Guide:  "data/disks.md#if-the-current-copy-is-lost", Commands: []string{"tandem disk list  # the copies that are left"}})
 	DiskSetAside = dataKinds.declare("disk-set-aside", Meaning{Severity: warning, Message: notify.SetAside,
 		Means:  "A copy of a disk was kept, because it may hold newer writes.",
 		Remedy: "Attach it to a VM to look at it, or remove it with tandem disk delete.",

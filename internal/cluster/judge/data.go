@@ -21,7 +21,11 @@ func dataRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
 	case fill == nil:
 		reachable := func(c client.DiskCopy) bool { return c.State == client.DiskCurrent && !c.HostDown }
 		hasDisks := i.Epoch > 0 && !i.Deleted
-		if hasDisks && f.away != "" && !slices.ContainsFunc(i.DiskCopies, reachable) {
+		switch {
+		case !hasDisks || f.away == "" || slices.ContainsFunc(i.DiskCopies, reachable):
+		case f.lost:
+			add(condition.DisksLost, "its current disks are lost", f.away)
+		default:
 			add(condition.DisksAway, "its disks are out of reach", f.away)
 		}
 	case fill.Over == "":

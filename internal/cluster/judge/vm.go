@@ -37,6 +37,7 @@ type Facts struct {
 	alarms      registry.Alarms
 	setAside    string // names the copies of its disks that were set aside
 	away        string // where its disks are, if no host that is up has them
+	lost        bool   // they have left the cluster with their server
 }
 
 // FactsOf collects the facts of a VM that the records hold.
@@ -48,7 +49,7 @@ func FactsOf(s *registry.Snapshot, v client.VM, voters []string) Facts {
 	f.unasked, f.due, f.alarms = poweredOffUnasked(s, v), observe.IsOn(s, v), s.States[v.Name].Alarms
 	_, f.puttingBack = s.TaskOf(v.Name, client.TaskPutBack)
 	if len(specs.ReplicatedDisks(v.Spec)) > 0 && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) == 0 {
-		f.away = observe.WhereDisksAre(s, v)
+		f.away, f.lost = observe.WhereDisksAre(s, v), observe.HasLostDisks(s, v)
 	}
 	return f
 }

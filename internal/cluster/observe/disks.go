@@ -174,11 +174,11 @@ func UpHosts(s *registry.Snapshot, hosts []string) []string {
 // WhereDisksAre explains to an operator why no host that is up has the current disks of a VM.
 func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 	hosts := CurrentHosts(s, v)
-	if owner := s.Claims[v.Name].Node; len(hosts) == 0 && len(UpHosts(s, []string{owner})) == 0 && owner != "" {
+	if owner := s.Claims[v.Name].Node; len(hosts) == 0 && len(UpHosts(s, []string{owner})) == 0 && owner != "" && !HasLostDisks(s, v) {
 		hosts = []string{owner} // it was lost before it could report
 	}
 	text := "no host has the current copy of its disks"
-	remedy := "restore a snapshot"
+	remedy := "restore the VM from an archive or a snapshot"
 	if len(hosts) > 0 {
 		text, remedy = "the current copy of its disks is on "+strings.Join(hosts, " and ")+", which is down", "bring that host back"
 	}
