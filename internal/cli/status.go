@@ -153,7 +153,7 @@ func clusterEvents() *cobra.Command {
 func printEvents(w io.Writer, a *asks, events []client.Event) error {
 	return a.print(w, events, func(w io.Writer) {
 		for _, e := range events {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", e.Time.Local().Format("2006-01-02 15:04:05.000"), e.Node, e.Kind, e.Text)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", e.Time.Local().Format("2006-01-02 15:04:05.000"), e.Node, e.Kind, strings.ReplaceAll(e.Text, "\n", "; "))
 		}
 	})
 }

@@ -32,9 +32,10 @@ func Text(r client.Report, most int) string {
 			length(s.Down), length(s.Unobserved), length(s.Off), outages, spared))
 	}
 	writeTable(&b, rows)
+	var unrecorded []string
 	for _, a := range r.VMs {
 		if s := a.Seconds; s.Expected()+s.Off == 0 {
-			fmt.Fprintf(&b, "\nThere is no record of %s in this period.\n", a.VM)
+			unrecorded = append(unrecorded, a.VM)
 		} else if a.From.After(r.From) {
 			fmt.Fprintf(&b, "\nThe record of %s begins at %s.\n", a.VM, a.From.Format(time.DateTime))
 		}
@@ -48,6 +49,9 @@ func Text(r client.Report, most int) string {
 			rows = append(rows, fmt.Sprintf("  %s\t%s\t%s", p.Time.Format(time.DateTime), lengthOfPause(p), describePause(p)))
 		}
 		writeList(&b, a.VM+" paused, and kept its connections:", rows, most, a.UnlistedPauses)
+	}
+	if len(unrecorded) > 0 {
+		fmt.Fprintf(&b, "\nThere is no record of %s in this period.\n", strings.Join(unrecorded, ", "))
 	}
 	return b.String()
 }

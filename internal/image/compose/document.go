@@ -51,7 +51,7 @@ func readDocument(ctx context.Context, from *origin.Machine, dir string, names [
 			}
 			return d, d.parse(raw)
 		}
-		if err = fmt.Errorf("--compose %s: %w: give the path of a Compose file", d.name, err); !errors.Is(err, fs.ErrNotExist) {
+		if err = fmt.Errorf("--compose %s: %w: give the path of a Compose file of at most 1 MiB", d.name, err); !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 		first = cmp.Or(first, err)

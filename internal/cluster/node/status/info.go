@@ -119,7 +119,7 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 		}
 		for _, st := range d.Hosts {
 			if st.Host == h.Name {
-				i.Left, i.Primaries, i.Backups = st.Memory, st.Primaries, st.Backups
+				i.Left, i.Primaries, i.Backups = max(st.Memory, 0), st.Primaries, st.Backups
 			}
 		}
 		i.Etcd, i.Health = rp.records.EtcdRoleOf(h.Name), survey.Node(h).State

@@ -90,7 +90,7 @@ func (rp *Reporter) admit(ctx context.Context, s *registry.Snapshot, m *conditio
 		return "", api.Refuse("a whole VM is muted only for a time, so that it can't be forgotten: add one, as in --for 2h")
 	case !known, len(covered) == 0 && m.Until.IsZero():
 		return "", client.Failure{Code: http.StatusNotFound, Reason: client.NoSuch("condition"),
-			Err: fmt.Errorf("there is no condition %.80q: copy its ID from tandem status, or give a time to mute a VM, or a condition of a VM or a host, in advance", m.Condition)}
+			Err: fmt.Errorf("there is no condition or VM %.80q: copy its ID from tandem status, or add --for to mute a condition of an existing VM or host in advance", m.Condition)}
 	case len(covered) == 0:
 		return judge.MuteWarning(s, *m), nil
 	}
