@@ -128,11 +128,11 @@ func (m *machines) boot(host string) {
 	// The /sys of systemd-nspawn would show the network devices of this machine, not the host's.
 	cmd := m.control(host, `mkdir $group; echo 0 >$group/cgroup.procs
 		sys=`+m.Path(host, "sys")+`; mkdir -p $sys; nsenter --net=/run/netns/`+m.NS(host)+` mount -t sysfs sysfs $sys
-		exec systemd-nspawn --boot --quiet --register=no --keep-unit --link-journal=no --resolv-conf=off --timezone=off --console=pipe \
+		SYSTEMD_NSPAWN_API_VFS_WRITABLE=network exec systemd-nspawn --boot --quiet --register=no --keep-unit --link-journal=no --resolv-conf=off --timezone=off --console=pipe \
 			--bind-ro=$sys/class/net:/sys/class/net --bind-ro=$sys/devices/virtual/net:/sys/devices/virtual/net \
 			--directory=`+m.Path(host, "root")+" --machine="+m.NS(host)+" --hostname="+host+
-		" --network-namespace-path=/run/netns/"+m.NS(host)+" --capability=CAP_NET_ADMIN"+
-		" --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self'")
+		" --network-namespace-path=/run/netns/"+m.NS(host)+" --capability=CAP_NET_ADMIN,CAP_BPF"+
+		" --system-call-filter='bpf landlock_create_ruleset landlock_add_rule landlock_restrict_self'")
 	if dir := m.v1MemoryDir(host); dir != "" { // memory stays charged to the group in which it was allocated
 		cmd = exec.Command("sh", append([]string{"-c", `mkdir -p "$0" && echo 0 >"$0/cgroup.procs"; exec "$@"`, dir}, cmd.Args...)...)
 	}

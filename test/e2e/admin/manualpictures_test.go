@@ -20,6 +20,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -28,7 +29,7 @@ import (
 	"tandem/test/lab"
 )
 
-// picture saves the top of a page of the dashboard among the files of the guide.
+// picture saves the top of a page of the dashboard among the files of the manual.
 func (c *readersCluster) picture(name, page string, height int) {
 	c.T.Helper()
 	daemon := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
@@ -42,7 +43,7 @@ func (c *readersCluster) picture(name, page string, height int) {
 		}
 	}, ModifyResponse: delayLoad})
 	defer tunnel.Close()
-	file := c.Path(name)
+	file := c.Path(filepath.Base(name))
 	c.Run("env", "TZ=UTC", "timeout", "60", "chromium", "--headless", "--no-sandbox", "--disable-gpu", "--disable-background-networking", "--disable-component-update", "--hide-scrollbars",
 		"--lang=en", "--user-data-dir="+c.Path("browser"), fmt.Sprintf("--window-size=1100,%d", height), "--timeout=30000", "--screenshot="+file, tunnel.URL+"/"+page)
 	var small bytes.Buffer
