@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"sync"
 	"time"
 
 	"tandem/client"
@@ -68,7 +67,6 @@ const (
 
 // ReportCopies saves the state of this host's replicas in etcd, wherever the records differ from it.
 func (ex *Executor) ReportCopies(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
-	var changes []copyChange
 	for vm, p := range ex.table.procs {
 		was, cl := s.Copies[vm][ex.records.Self()], s.Claims[vm]
 		if _, exists := s.VM(vm); !exists || was.Token != p.Token && (!p.alive || was.Token == cl.Owner && isOutdated(p, cl)) {
@@ -80,42 +78,16 @@ func (ex *Executor) ReportCopies(ctx context.Context, c *etcd.Client, s *registr
 		ex.table.mu.Unlock()
 		now.Guest = cmp.Or(now.Guest, observe.GuestOf(s, vm, ex.records.Self()))
 		if !etcd.HasCopy(s, vm, ex.records.Self(), now) {
-			change := copyChange{vm: vm, record: now}
+			if err := c.SaveCopy(ctx, vm, ex.records.Self(), now); err != nil {
+				continue
+			}
 			if !now.Alive && was.Alive {
-				change.event = fmt.Sprintf("the %s on %s has ended (%s) %s", p.Role, ex.records.Self(), now.End, now.Why)
+				ex.records.Event(ctx, c, vm, "process", p.Epoch, "the %s on %s has ended (%s) %s", p.Role, ex.records.Self(), now.End, now.Why)
 			}
-			changes = append(changes, change)
+			put(s, vm, ex.records.Self(), now)
 		}
 	}
-	ex.saveCopies(ctx, c, s, changes)
 	ex.reportGone(ctx, c, s)
-}
-
-// copyChange is the new record of this host's copy of a VM.
-type copyChange struct {
-	vm     string
-	record registry.Copy
-	event  string // is recorded once the record is stored; it may be empty
-}
-
-// saveCopies writes all changes at once, so that they share etcd's flushes, and puts the stored ones into s. The next pass
-// repeats the others.
-func (ex *Executor) saveCopies(ctx context.Context, c *etcd.Client, s *registry.Snapshot, changes []copyChange) {
-	me, stored := ex.records.Self(), make([]bool, len(changes))
-	var writes sync.WaitGroup
-	for i, change := range changes {
-		writes.Go(func() {
-			if stored[i] = c.SaveCopy(ctx, change.vm, me, change.record) == nil; stored[i] && change.event != "" {
-				ex.records.Event(ctx, c, change.vm, "process", change.record.Epoch, "%s", change.event)
-			}
-		})
-	}
-	writes.Wait()
-	for i, change := range changes {
-		if stored[i] {
-			put(s, change.vm, me, change.record)
-		}
-	}
 }
 
 func put(s *registry.Snapshot, vm, node string, c registry.Copy) {
@@ -139,7 +111,6 @@ func (ex *Executor) ClearDeadMark(ctx context.Context, c *etcd.Client, s *regist
 // reportGone reports the processes that the records list for this host, but that are gone because it has rebooted.
 func (ex *Executor) reportGone(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 	me := ex.records.Self()
-	var changes []copyChange
 	for _, v := range s.VMs {
 		is := s.Copies[v.Name][me]
 		p := ex.table.procs[v.Name]
@@ -154,9 +125,11 @@ func (ex *Executor) reportGone(ctx context.Context, c *etcd.Client, s *registry.
 			continue
 		}
 		is.Alive, is.End, is.Why = false, control.EndKilled, "the process is gone"
-		changes = append(changes, copyChange{v.Name, is, "the copy that ran on " + me + " is gone"})
+		if c.SaveCopy(ctx, v.Name, me, is) == nil {
+			put(s, v.Name, me, is)
+			ex.records.Event(ctx, c, v.Name, "process", is.Epoch, "the copy that ran on %s is gone", me)
+		}
 	}
-	ex.saveCopies(ctx, c, s, changes)
 }
 
 // UpdateStates records the outcome of earlier actions for the VMs whose primary is here: a backup that is ready or has failed,

@@ -412,40 +412,34 @@ const maxEvents = 1 << 20
 // SaveEvents copies new events of the replicas to etcd. The offset is saved afterwards, and an event that is copied twice is
 // stored once.
 func (tb *Table) SaveEvents(ctx context.Context, c *etcd.Client) {
-	var writes sync.WaitGroup // so that the VMs share etcd's flushes
 	for _, p := range tb.procs {
-		writes.Go(func() { tb.saveEventsOf(ctx, c, p) })
-	}
-	writes.Wait()
-}
-
-func (tb *Table) saveEventsOf(ctx context.Context, c *etcd.Client, p *process) {
-	f, err := host.OpenPlain(p.file("events.jsonl"))
-	if err != nil {
-		return
-	}
-	if st, err := f.Stat(); err == nil && st.Size() < p.offset { // the replica has dropped its older events
-		p.offset = 0
-	}
-	_, _ = f.Seek(p.offset, 0)
-	in := bufio.NewReader(io.LimitReader(f, maxEvents))
-	before := p.offset
-	for range 50 { // the rest next time
-		line, err := in.ReadBytes('\n')
+		f, err := host.OpenPlain(p.file("events.jsonl"))
 		if err != nil {
-			break
+			continue
 		}
-		var r control.Record
-		if json.Unmarshal(line, &r) == nil && records.IsKept(r.Kind) && !p.outlived(tb.records.Seen()) {
-			if tb.saveEvent(ctx, c, p.VM, r) != nil {
+		if st, err := f.Stat(); err == nil && st.Size() < p.offset { // the replica has dropped its older events
+			p.offset = 0
+		}
+		_, _ = f.Seek(p.offset, 0)
+		in := bufio.NewReader(io.LimitReader(f, maxEvents))
+		before := p.offset
+		for range 50 { // the rest next time
+			line, err := in.ReadBytes('\n')
+			if err != nil {
 				break
 			}
+			var r control.Record
+			if json.Unmarshal(line, &r) == nil && records.IsKept(r.Kind) && !p.outlived(tb.records.Seen()) {
+				if tb.saveEvent(ctx, c, p.VM, r) != nil {
+					break
+				}
+			}
+			p.offset += int64(len(line))
 		}
-		p.offset += int64(len(line))
-	}
-	f.Close()
-	if p.offset != before {
-		_ = os.WriteFile(p.note(offsetFile), strconv.AppendInt(nil, p.offset, 10), 0o600)
+		f.Close()
+		if p.offset != before {
+			_ = os.WriteFile(p.note(offsetFile), strconv.AppendInt(nil, p.offset, 10), 0o600)
+		}
 	}
 }
 
