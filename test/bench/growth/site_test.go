@@ -35,7 +35,7 @@ const (
 	usualSnapshots = 10   // of db
 	usualEvents    = 20   // of db; the cluster keeps ten times as many
 	usualRuns      = 3    // of old in the archive, each with a base and its log
-	usualFiles     = 1000 // in a container's image
+	usualFiles     = 1000 // in a container's image, and on the disk of old
 )
 
 // site is a cluster of one server. Its VM db has the snapshots and the events, old has the archive, and busy runs.
@@ -75,7 +75,9 @@ func newSite(b *testing.B, scale, port int) *site {
 func (s *site) fill(b *testing.B) {
 	key := regexp.MustCompile(`TANDEM-KEY[A-Z0-9-]+`).FindString(s.must(b, "tandem archive add nas $DIR/archive"))
 	s.must(b, "echo "+key+" >key && tandem archive confirm nas --key-file key")
-	s.must(b, "tandem create db"+createFlags+" && tandem create old --archive nas"+createFlags+" && tandem create busy --start"+createFlags)
+	s.must(b, "tandem create db"+createFlags+" && tandem create busy --start"+createFlags)
+	s.must(b, "tandem image pull oci:container files --size 128M && tandem create old --archive nas --kernel $DIR/kernel --memory 64M --disk replicated,size=128M")
+	s.must(b, "dd if=images/files/disk.raw of=$(ls state/disks/old/*.raw) bs=64K conv=notrunc,sparse") // the guest never reads these files
 	repeat := func(count int, script string) {
 		for i := range count {
 			s.must(b, fmt.Sprintf("i=%d; %s", i, script))
