@@ -19,7 +19,7 @@ var (
 		Guide: "run/failures.md#all-machines-have-lost-power", Commands: []string{seeWait, seeEvents}})
 	DisksLost = dataKinds.declare("disks-lost", Meaning{Severity: warning, Message: notify.Attention,
 		Means:  "The server that had the current copy of the replicated disks was removed or replaced, so the VM can't start.",
-		Remedy: "Restore {vm} from its archive or a snapshot, start it from a stale copy, or delete it.",
+		Remedy: "If that server still has the disks, mount them and let it join again. Otherwise restore {vm} from its archive or a snapshot, or start it from a stale copy.",
 		Guide:  "data/disks.md#if-the-current-copy-is-lost", Commands: []string{"tandem disk list  # the copies that are left"}})
 	DiskSetAside = dataKinds.declare("disk-set-aside", Meaning{Severity: warning, Message: notify.SetAside,
 		Means:  "A copy of a disk was kept, because it may hold newer writes.",
