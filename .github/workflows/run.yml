@@ -24,13 +24,17 @@ jobs:
     runs-on: ${{ inputs.artifact == 'evidence' && vars.LARGE_RUNNER || 'ubuntu-24.04' }}
     timeout-minutes: 360
     container:
-      image: golang:1.26-bookworm
+      image: buildpack-deps:bookworm # has git, make and the C compiler
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the linter and the tests of upgrades need older commits
           persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false # a release must not be built from what another run has left
       - name: Install the tools
         run: |
           git config --global --add safe.directory '*'
