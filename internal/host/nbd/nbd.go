@@ -504,7 +504,8 @@ func (d *Disk) answered(o *op, rep wire.Reply) {
 	woken := false
 	if rep.Error != 0 {
 		d.fault = fmt.Sprintf("%s says: %v", d.target.address, syscall.Errno(rep.Error)) // they are Linux's
-		o.full = rep.Error == wire.ENOSPC && o.req.Changes()
+		// Only tandem store promises that a flush which found no room has lost nothing.
+		o.full = rep.Error == wire.ENOSPC && (o.req.Changes() || o.req.Op == event.DiskFlush && strings.HasPrefix(d.server, wire.StorePrefix))
 	}
 	if o.at += o.part; rep.Error == 0 && o.at < o.req.Length && o.req.Op != event.DiskFlush {
 		d.unsent = append(d.unsent, o)

@@ -15,10 +15,11 @@ import (
 // already, and taps, are not among it.
 func (s *Site) Needs() (n confine.Needs) {
 	n.Write = appendSome(appendSome(n.Write, s.cfg.Snapshots), string(s.cfg.Disks))
+	n.Ioctls = []uint32{filedisk.ExtentsIoctl}
 	for i, slot := range s.cfg.Slots {
 		n.Names = n.Names || slot.Drive || world.IsReplicated(slot.Disk) // which may move to a store
 		if device, ok := Device(slot.Disk); ok {
-			n.Devices, n.Ioctls = append(n.Devices, device), filedisk.ReserveIoctls()
+			n.Devices, n.Ioctls = append(n.Devices, device), append(n.Ioctls, filedisk.ReserveIoctls()...)
 		}
 		switch {
 		case slot.Discs != nil:

@@ -26,7 +26,10 @@ const SectorSize = 512
 type File struct {
 	f        *os.File
 	id       identity
-	data     accessor // f, or its direct
+	data     accessor // f, its direct or retained
+	system   fileSystem
+	retained *retaining // on a remote file system, or nil
+	replica  bool
 	size     atomic.Uint64
 	device   bool
 	readOnly bool
@@ -41,7 +44,8 @@ type File struct {
 
 	sums *sums // of a Tracked disk, or nil
 
-	roomyUntil atomic.Int64 // see checkRoom
+	roomyUntil atomic.Int64  // see checkRoom
+	uncounted  atomic.Uint64 // bytes that were written since checkRoom made the file system commit
 
 	mu      sync.Mutex
 	syncErr error // the first failure of Sync, which stays
@@ -111,7 +115,14 @@ func openFile(path string, o Options) (*File, error) {
 	case err != nil:
 		return nil, err
 	}
-	d := &File{f: f, data: f, device: device, readOnly: o.ReadOnly, block: SectorSize}
+	d := &File{f: f, data: f, device: device, readOnly: o.ReadOnly, replica: o.Replica, block: SectorSize}
+	if !device {
+		d.system = fileSystemOf(f)
+	}
+	if d.system == remote && !o.Direct && !o.ReadOnly {
+		d.retained = newRetaining(f)
+		d.data = d.retained
+	}
 	d.id, _ = identify(int(f.Fd()), "", unix.AT_EMPTY_PATH) // without statx, atPath counts links
 	if !o.Raw {
 		err = d.checkFormat(head)
@@ -227,12 +238,20 @@ func (f *File) Grow(size uint64) error {
 		if err := retry(func() error { return unix.Ftruncate(int(f.f.Fd()), int64(size)) }); err != nil {
 			return err
 		}
-		if err := f.synced(f.f.Sync()); err != nil {
+		if err := f.syncSize(); err != nil {
 			return err
 		}
 	}
 	f.size.Store(max(size, f.Size()))
 	return f.checkKept()
+}
+
+// syncSize makes the file's size durable, with f.mu held.
+func (f *File) syncSize() error {
+	if f.retained != nil {
+		return f.retained.sync()
+	}
+	return f.synced(f.f.Sync())
 }
 
 // ReadOnly reports whether changes are refused.
@@ -287,12 +306,16 @@ func (f *File) WriteAt(b []byte, off uint64) error {
 
 // Sync makes what was written durable. After one failure all later calls fail:
 // the kernel forgets pages that it couldn't write, so a repeat would succeed
-// although they are lost.
-func (f *File) Sync() error {
+// although they are lost. Only an error for which IsFull is true has lost nothing (retained.go).
+func (f *File) Sync() (err error) {
 	if f.readOnly {
 		return nil
 	}
-	err := retry(func() error { return unix.Fdatasync(int(f.f.Fd())) })
+	if f.retained == nil {
+		err = retry(func() error { return unix.Fdatasync(int(f.f.Fd())) })
+	} else if err = f.retained.sync(); IsFull(err) {
+		return fmt.Errorf("flush %s: %w", f.f.Name(), err)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.synced(err); err != nil {
@@ -340,6 +363,11 @@ func (f *File) Zero(off, n uint64, hole bool) error {
 }
 
 func (f *File) zero(off, n uint64, hole bool) error {
+	if f.retained != nil && f.retained.nextData(off, off+n) < off+n { // that write must not be repeated afterwards
+		if err := f.Sync(); err != nil {
+			return err
+		}
+	}
 	modes := zeroModes[0]
 	if hole {
 		modes = zeroModes[1]

@@ -11,6 +11,13 @@ func (f *File) NextData(off uint64) (start, end uint64, err error) {
 	if f.device {
 		return min(off, size), size, nil
 	}
+	retained := size
+	if f.retained != nil {
+		retained = f.retained.nextData(off, size)
+	}
 	start, end = sparse.Next(f.f, off, size)
+	if retained < start {
+		return retained, start, nil
+	}
 	return start, end, nil
 }

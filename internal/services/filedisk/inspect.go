@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tandem/internal/base/sparse"
 	"tandem/internal/core/world/checksum"
 )
 
@@ -21,7 +20,7 @@ func (f *File) inspect(off, n uint64) (encoded []byte, next uint64, err error) {
 	if err := f.check(off, n, false); err != nil {
 		return nil, 0, err
 	}
-	data, _ := sparse.Next(f.f, off, f.Size())
+	data, _, _ := f.NextData(off) // it never fails
 	if next = min(data, f.sums.next(off, f.Size())); next >= off+n {
 		return nil, next, nil
 	}
@@ -29,7 +28,7 @@ func (f *File) inspect(off, n uint64) (encoded []byte, next uint64, err error) {
 	if file, err := os.OpenFile(f.f.Name(), os.O_RDONLY|unix.O_DIRECT, 0); err == nil {
 		defer file.Close()
 		if d, err := newDirect(file, &f.edges); err == nil && (off|n)%d.block == 0 {
-			from = d
+			from = f.retained.over(d)
 		}
 	}
 	p, encoded := checksum.NewPiece(n)

@@ -19,6 +19,10 @@ const (
 	// A file system with plenty of room is not asked again for a while, because on NFS that takes a round trip.
 	plenty     = 4 << 30
 	plentyTime = 100 * time.Millisecond
+
+	// Btrfs and ZFS count a write, and free the blocks that it replaces, only when they commit it. A disk that is short of space
+	// makes them commit whenever it has written an eighth of what is left, or this many bytes.
+	leastUncounted = 4 << 20
 )
 
 // errUnflushed is wrapped by the error of a flush. What it could not write is lost, so free space does not help.
@@ -32,13 +36,19 @@ func IsFull(err error) bool {
 // started is the origin of File.roomyUntil.
 var started = time.Now()
 
-// checkRoom refuses a change that would fill a hole with the last free bytes of the file system.
+// checkRoom refuses a change that would take the last free bytes of the file system.
 func (f *File) checkRoom(off, n uint64) error {
 	now := time.Since(started)
+	uncounted := f.uncounted.Add(n)
 	if f.device || n < plenty/64 && now < time.Duration(f.roomyUntil.Load()) {
 		return nil
 	}
-	free, err := checkFree(f.f, n, f.sums != nil)
+	free, err := checkFree(f.f, n, f.replica)
+	if f.system == copyOnWrite && free < plenty && uncounted > max(leastUncounted, (free-min(free, KeepFree))/8) {
+		f.uncounted.Store(n)
+		_ = unix.Syncfs(int(f.f.Fd())) // the disk's own flush reports what fails
+		free, err = checkFree(f.f, n, f.replica)
+	}
 	if free >= plenty+n {
 		f.roomyUntil.Store(int64(now + plentyTime))
 	}
@@ -48,8 +58,13 @@ func (f *File) checkRoom(off, n uint64) error {
 	return nil
 }
 
-// needsSpace reports whether a range has a hole. What was preallocated and never written looks like one, and is none.
+// needsSpace reports whether a write to a range takes new blocks.
 func (f *File) needsSpace(off, n uint64) bool {
+	return f.system != inPlace || f.hasHole(off, n) || sharesBlocks(f.f, off, n)
+}
+
+// hasHole reports whether a range has a hole. What was preallocated and never written looks like one, and is none.
+func (f *File) hasHole(off, n uint64) bool {
 	var st unix.Stat_t
 	if unix.Fstat(int(f.f.Fd()), &st) == nil && st.Blocks*512 >= st.Size {
 		return false

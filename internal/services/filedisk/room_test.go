@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -54,5 +55,77 @@ func TestFailedFlushIsNotFull(t *testing.T) {
 	f := &File{}
 	if err := f.synced(unix.ENOSPC); err == nil || IsFull(err) || !IsFull(unix.EDQUOT) {
 		t.Errorf("the flush has returned %v", err)
+	}
+}
+
+// mountNew makes a file system of 400 MiB, and mounts it. Its loop device ends with the mount.
+func mountNew(t *testing.T, mkfs ...string) (dir string) {
+	image := filepath.Join(t.TempDir(), "image")
+	dir = t.TempDir()
+	succeed(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 400<<20)))
+	for _, words := range [][]string{append(mkfs, image), {"mount", "-o", "loop", image, dir}} {
+		if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
+			t.Skipf("%s needs root and a loop device: %v: %s", words, err, out)
+		}
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	return dir
+}
+
+func succeed(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Overwriting a block leaves the reserve alone wherever it takes new space: if another file shares the block, or if the file
+// system never writes in place. Elsewhere it succeeds on a full drive.
+func TestOverwritesKeepTheReserve(t *testing.T) {
+	for name, c := range map[string]struct {
+		mkfs            []string
+		shared, refused bool
+	}{
+		"XFS":         {[]string{"mkfs.xfs", "-q", "-m", "reflink=1"}, false, false},
+		"XFS, shared": {[]string{"mkfs.xfs", "-q", "-m", "reflink=1"}, true, true},
+		"Btrfs":       {[]string{"mkfs.btrfs", "-q"}, false, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, data := mountNew(t, c.mkfs...), bytes.Repeat([]byte{1}, 1<<20)
+			path := filepath.Join(dir, "disk.raw")
+			succeed(t, os.WriteFile(path, data, 0o600))
+			f, err := OpenFile(path, Options{Replica: true})
+			succeed(t, err)
+			defer f.Close()
+			other, err := os.Create(filepath.Join(dir, "other"))
+			succeed(t, err)
+			defer other.Close()
+			if c.shared { // only the disk's last block, behind blocks of its own
+				succeed(t, unix.IoctlFileCloneRange(int(other.Fd()), &unix.FileCloneRange{Src_fd: int64(f.f.Fd()), Src_offset: 1<<20 - 4096, Src_length: 4096}))
+			}
+			free, _ := checkFree(other, 0, true)
+			succeed(t, errors.Join(unix.Fallocate(int(other.Fd()), 0, 4096, int64(free-KeepFree/2)), unix.Syncfs(int(other.Fd()))))
+			if err := f.WriteAt(data, 0); IsFull(err) != c.refused || err != nil && !c.refused {
+				free, _ = checkFree(other, 0, true)
+				t.Errorf("with %d MiB free, a write has returned %v", free>>20, err)
+			}
+			succeed(t, errors.Join(other.Truncate(4096), unix.Syncfs(int(other.Fd())), f.WriteAt(data, 0)))
+		})
+	}
+}
+
+// Btrfs counts written data only when it has committed it. A disk that is written without a flush still leaves the reserve.
+func TestUncountedWritesKeepTheReserve(t *testing.T) {
+	path := filepath.Join(mountNew(t, "mkfs.btrfs", "-q"), "disk.raw")
+	succeed(t, errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, 1<<30)))
+	f, err := OpenFile(path, Options{Replica: true})
+	succeed(t, err)
+	defer f.Close()
+	for off, data := uint64(0), bytes.Repeat([]byte{1}, 1<<20); err == nil; off += 1 << 20 {
+		err = f.WriteAt(data, off)
+	}
+	succeed(t, unix.Syncfs(int(f.f.Fd())))
+	if free, _ := checkFree(f.f, 0, true); !IsFull(err) || free < KeepFree*9/10 {
+		t.Errorf("%d MiB are left after: %v", free>>20, err)
 	}
 }
