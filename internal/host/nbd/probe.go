@@ -12,9 +12,10 @@ import (
 
 // Condition is what Probe finds out about a server.
 type Condition struct {
-	Missing []string   // those of the given exports that it does not serve
-	Ailing  []string   // all exports whose drives hang or fail
-	Space   wire.Space // zero if it does not tell
+	Missing []string        // those of the given exports that it does not serve
+	Ailing  []string        // all exports whose drives hang or fail
+	Space   wire.Space      // zero if it does not tell
+	Damaged []wire.Verified // all exports that are damaged or have no checksums
 }
 
 // Probe checks that the server of url answers. It opens no export, so it disturbs no VM and leaves no
@@ -43,8 +44,11 @@ func Probe(ctx context.Context, url string, exports []string) (c Condition, err 
 		if c.Ailing, err = s.list(wire.OptAiling); err == nil {
 			c.Space, err = s.space()
 		}
+		if err == nil {
+			c.Damaged, err = s.verify(wire.Verify{})
+		}
 		if errors.As(err, new(*refusedError)) {
-			return nil // only tandem store knows these requests, and an older one not both
+			return nil // only tandem store knows these requests, and an older one not all
 		}
 		return err
 	})

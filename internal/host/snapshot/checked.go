@@ -13,6 +13,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"tandem/internal/host"
 	"tandem/internal/machine/event"
@@ -140,6 +143,25 @@ func (c checked) readBlock(b []byte, sum blockSum) error {
 // Verify reads the disks of the snapshot at a path, and its memory if that is asked for. It finds nothing wrong with a
 // snapshot that has no checksums.
 func Verify(ctx context.Context, path string, memory bool) error {
+	return verify(ctx, path, memory, func(Source) {}, func(uint64) {})
+}
+
+// Scrub is Verify for all files. It reads them from the drive instead of the page cache, and calls read after each block.
+func Scrub(ctx context.Context, path string, read func(bytes uint64)) error {
+	return verify(ctx, path, true, func(from Source) {
+		_ = unix.Fadvise(int(from.(checked).Source.(plain).f.Fd()), 0, 0, unix.FADV_DONTNEED) // it fails only for pipes
+	}, read)
+}
+
+// Changed returns when the checksums of the snapshot at a path were last replaced. It is zero if there are none.
+func Changed(path string) (at time.Time) {
+	if info, err := os.Lstat(path + sumsSuffix); err == nil {
+		at = info.ModTime()
+	}
+	return at
+}
+
+func verify(ctx context.Context, path string, memory bool, opened func(Source), read func(bytes uint64)) error {
 	s, err := openStored(path)
 	if err != nil {
 		return err
@@ -152,7 +174,8 @@ func Verify(ctx context.Context, path string, memory bool) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(eachBlock(ctx, from, func([]byte, uint64) {}), from.Close()); err != nil {
+		opened(from)
+		if err := errors.Join(eachBlock(ctx, from, func(b []byte, _ uint64) { read(uint64(len(b))) }), from.Close()); err != nil {
 			return err
 		}
 	}

@@ -51,7 +51,7 @@ func (r *Remote) ReadAt(b []byte, off uint64) error {
 	defer timeout.Stop()
 	for {
 		if done, ok := r.Poll(); ok && done.Status != event.DiskOK {
-			return errors.New("the store can no longer read the disk: the store's log has the reason")
+			return r.whyUnreadable()
 		} else if ok {
 			copy(b, done.Data)
 			return nil
@@ -65,4 +65,14 @@ func (r *Remote) ReadAt(b []byte, off uint64) error {
 			return r.silent
 		}
 	}
+}
+
+// whyUnreadable asks the store, because NBD has only one code for all causes.
+func (r *Remote) whyUnreadable() error {
+	ctx, cancel := context.WithTimeout(r.ctx, 5*time.Second)
+	defer cancel()
+	if found, err := r.Damage(ctx); err == nil && found.Damaged > 0 {
+		return fmt.Errorf("the disk is damaged on its store, first at byte %d: restore a snapshot, or overwrite the damaged files in the guest", found.FirstByte)
+	}
+	return errors.New("the store can no longer read the disk: the store's log has the reason")
 }

@@ -42,7 +42,8 @@ type File struct {
 	changing sync.RWMutex // shared by each change
 	frozen   *Frozen      // or nil
 
-	sums *sums // of a Tracked disk, or nil
+	sums   *sums   // nil if it has none
+	checks *Checks // of a disk whose requests come in any order, or nil
 
 	roomyUntil atomic.Int64  // see checkRoom
 	uncounted  atomic.Uint64 // bytes that were written since checkRoom made the file system commit
@@ -218,9 +219,16 @@ func (f *File) Size() uint64 { return f.size.Load() }
 // device can't be told to: it is taken to be as large as it has become. The disk never
 // becomes smaller.
 func (f *File) Grow(size uint64) error {
-	if size <= f.Size() {
+	switch old := f.Size(); {
+	case size <= old:
 		return nil
+	case f.checks != nil && !f.readOnly: // growing changes the stamp
+		return f.checks.change(old-SectorSize, SectorSize, func() error { return f.grow(size) })
 	}
+	return f.grow(size)
+}
+
+func (f *File) grow(size uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	end, err := f.f.Seek(0, io.SeekEnd) // nothing else uses the place
@@ -262,7 +270,11 @@ func (f *File) Device() bool { return f.device }
 
 // Close releases the lock.
 func (f *File) Close() error {
-	Checker{f.sums}.Close()
+	if f.checks != nil {
+		f.checks.close()
+	} else {
+		Checker{f.sums}.Close()
+	}
 	return f.f.Close()
 }
 
@@ -271,6 +283,13 @@ func (f *File) ReadAt(b []byte, off uint64) error {
 	if err := f.check(off, uint64(len(b)), false); err != nil {
 		return err
 	}
+	if f.checks != nil {
+		return f.checks.read(b, off)
+	}
+	return f.read(b, off)
+}
+
+func (f *File) read(b []byte, off uint64) error {
 	_, err := f.data.ReadAt(b, int64(off))
 	if err == io.EOF {
 		return fmt.Errorf("the file was truncated while in use: %w", io.ErrUnexpectedEOF)
@@ -296,12 +315,19 @@ func (f *File) WriteAt(b []byte, off uint64) error {
 		return err
 	}
 	return f.change(off, uint64(len(b)), func() error {
-		_, err := f.data.WriteAt(b, int64(off))
-		if err := f.sums.written(b, off, err); err != nil {
-			return err
+		if f.checks != nil {
+			return f.checks.write(b, off)
 		}
-		return f.checkKept()
+		return f.write(b, off)
 	})
+}
+
+func (f *File) write(b []byte, off uint64) error {
+	_, err := f.data.WriteAt(b, int64(off))
+	if err := f.sums.written(b, off, err); err != nil {
+		return err
+	}
+	return f.checkKept()
 }
 
 // Sync makes what was written durable. After one failure all later calls fail:
@@ -356,7 +382,16 @@ func (f *File) Zero(off, n uint64, hole bool) error {
 		return err
 	}
 	hole = hole || f.checkRoom(off, n) != nil // zeros are not worth the last space
-	if err := f.change(off, n, func() error { return errors.Join(f.zero(off, n, hole), f.sums.forget(off, n)) }); err != nil {
+	return f.change(off, n, func() error {
+		if f.checks != nil {
+			return f.checks.zero(off, n, hole)
+		}
+		return f.clear(off, n, hole)
+	})
+}
+
+func (f *File) clear(off, n uint64, hole bool) error {
+	if err := errors.Join(f.zero(off, n, hole), f.sums.forget(off, n)); err != nil {
 		return err
 	}
 	return f.checkKept()

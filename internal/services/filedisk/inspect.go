@@ -25,9 +25,10 @@ func (f *File) inspect(off, n uint64) (encoded []byte, next uint64, err error) {
 		return nil, next, nil
 	}
 	from := f.data
-	if file, err := os.OpenFile(f.f.Name(), os.O_RDONLY|unix.O_DIRECT, 0); err == nil {
+	if file, err := os.OpenFile(f.f.Name(), os.O_RDONLY|unix.O_DIRECT|unix.O_NONBLOCK, 0); err == nil {
 		defer file.Close()
-		if d, err := newDirect(file, &f.edges); err == nil && (off|n)%d.block == 0 {
+		id, _ := identify(int(file.Fd()), "", unix.AT_EMPTY_PATH) // the path may lead to another file by now
+		if d, err := newDirect(file, &f.edges); err == nil && id == f.id && (off|n)%d.block == 0 {
 			from = f.retained.over(d)
 		}
 	}
@@ -60,8 +61,5 @@ func (f *File) seal(list checksum.Sums, off uint64) error {
 	if err := f.check(off, n, true); err != nil {
 		return err
 	}
-	stored := checksum.Blank(n)
-	f.sums.load(stored, off)
-	stored.Merge(list)
-	return f.sums.store(stored, off)
+	return f.sums.merge(list, off)
 }

@@ -60,6 +60,7 @@ type intentsHeader struct {
 type intents struct {
 	disk *File
 	file *os.File
+	sums *sums
 
 	unsynced atomic.Int32 // calls of Settle whose checksums are not durable yet; no bit is cleared meanwhile
 
@@ -74,39 +75,48 @@ type intents struct {
 	mu      sync.Mutex
 	set     *changes.Set
 	since   since
+	ahead   regions // further bits, which Checks sets and clears
 	durable regions // bits that are on stable storage and will stay there
 	needed  bool    // the file has or had a pairing; before that nobody relies on its bitmap
 	end     uint64  // of the last write
 	run     uint64  // bytes that were written sequentially up to there
 }
 
-// openIntents opens the bitmap and the checksums of the disk at path.
-func openIntents(path string, disk *File) (*intents, error) {
-	f, err := os.OpenFile(path+IntentsSuffix, os.O_RDWR|os.O_CREATE, 0o600)
+// loadIntents opens the bitmap of a disk, whose files have names that begin with base.
+func loadIntents(base string, disk *File) (*intents, error) {
+	f, err := os.OpenFile(base+IntentsSuffix, os.O_RDWR|os.O_CREATE|untrusted, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	t := &intents{disk: disk, file: f, set: &changes.Set{}, generation: ReadGeneration(f), unsure: true}
-	if err = t.load(); err == nil && t.stored == nil {
-		err = f.Truncate(0)
+	if err := t.load(); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return t, nil
+}
+
+// openSums opens the disk's checksums, and notes that the disk is open. If it fails, it closes the bitmap.
+func (t *intents) openSums(base string) (err error) {
+	if t.stored == nil {
+		err = t.file.Truncate(0)
 	}
 	if err == nil {
-		disk.sums, err = openSums(path+SumsSuffix, t)
+		t.sums, err = openSums(base+SumsSuffix, t)
 	}
 	if err == nil {
 		t.needed = t.set.Paired()
 		err = t.save(openWithSums)
 	}
 	if err != nil {
-		f.Close()
-		return nil, err
+		t.file.Close()
+		Checker{t.sums}.Close()
 	}
-	return t, nil
+	return err
 }
 
 // load takes over what the file says, if the file is whole and nobody else has touched the disk.
 func (t *intents) load() error {
-	inode, modified, err := t.identity()
+	inode, modified, err := t.disk.stamp()
 	if err != nil {
 		return err
 	}
@@ -120,7 +130,7 @@ func (t *intents) load() error {
 	}
 	whole := bytes.Equal(b, h.encode()) && string(h.Magic[:]) == intentsMagic &&
 		h.Count <= changes.MaxPairings && h.Bytes <= uint64(changes.RegionBytes(t.disk.Size()))
-	if !whole || h.Inode != inode || h.Modified > 0 && h.Modified != modified {
+	if !whole || h.Inode != inode || h.Modified > 0 && !t.disk.isUnchanged(h.Modified, modified) {
 		return nil
 	}
 	bits := make([]byte, h.Bytes)
@@ -136,12 +146,6 @@ func ignoreEOF(err error) error {
 		return nil
 	}
 	return err
-}
-
-func (t *intents) identity() (inode uint64, modified int64, err error) {
-	var st unix.Stat_t
-	err = unix.Fstat(int(t.disk.f.Fd()), &st)
-	return st.Ino, st.Mtim.Nano(), err
 }
 
 func (h intentsHeader) encode() []byte {
@@ -195,7 +199,7 @@ func (t *intents) save(modified int64) error {
 	t.saving.Lock()
 	defer t.saving.Unlock()
 	t.mu.Lock()
-	bits, pairings := regions(t.set.Regions(t.disk.Size())), t.set.Pairings()
+	bits, pairings := regions(t.set.Regions(t.disk.Size())).or(t.ahead), t.set.Pairings()
 	if t.unsynced.Load() > 0 {
 		bits = bits.or(t.stored)
 	}
@@ -208,7 +212,7 @@ func (t *intents) save(modified int64) error {
 	t.since.durable.keep(since)
 	t.mu.Unlock()
 
-	inode, _, err := t.identity()
+	inode, _, err := t.disk.stamp()
 	h := intentsHeader{Magic: [len(intentsMagic)]byte([]byte(intentsMagic)), Inode: inode, Modified: modified, Bytes: uint64(len(bits))}
 	h.Count = uint64(copy(h.Pairings[:], pairings))
 	both, sinceBoth := bits.or(t.stored), since.or(t.sinceStored)
@@ -280,7 +284,7 @@ func (t *intents) sync() error {
 // close notes when the disk's file was last modified, so that a later change by another program
 // is noticed. A disk that could not be synced is left as after a crash.
 func (t *intents) close(synced bool) error {
-	_, modified, err := t.identity()
+	_, modified, err := t.disk.stamp()
 	if !synced {
 		modified = openWithSums
 	} else if err == nil {

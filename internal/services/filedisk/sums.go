@@ -38,12 +38,14 @@ const (
 )
 
 // ErrDamaged is wrapped by the error of a read whose data does not match its checksums.
-var ErrDamaged = errors.New("the data does not match its checksum; 'tandem disk verify' repairs it from another host's copy")
+var ErrDamaged = errors.New("the data does not match its checksum; 'tandem disk verify' repairs it if another copy is sound")
 
 // sums is that file. A nil *sums knows no checksum and stores none.
 type sums struct {
 	file *os.File
 	lost atomic.Bool // the file could not be kept up to date, and is not used any more
+
+	complete bool // none was forgotten when the file was opened
 }
 
 func sumsHeader(modified int64) []byte {
@@ -54,7 +56,7 @@ func sumsPlace(off uint64) int64 { return int64(sumsOffset + off/checksum.Sector
 
 // openSums opens the checksums of a disk, and forgets those that its bitmap does not vouch for.
 func openSums(path string, t *intents) (*sums, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|untrusted, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +64,7 @@ func openSums(path string, t *intents) (*sums, error) {
 	dropCache(f)
 	switch {
 	case s.closedWith(t):
+		s.complete = true
 	case t.header.Modified == openWithSums && t.set.Paired():
 		err = s.forgetRegions(t.stored)
 	default:
@@ -123,6 +126,26 @@ func (s *sums) store(list checksum.Sums, off uint64) error {
 	}
 	_, err := s.file.WriteAt(list, sumsPlace(off))
 	return s.kept(err)
+}
+
+// merge stores those checksums of a list that are known.
+func (s *sums) merge(list checksum.Sums, off uint64) error {
+	stored := make(checksum.Sums, len(list))
+	s.load(stored, off)
+	stored.Merge(list)
+	return s.store(stored, off)
+}
+
+// hasAll reports whether each sector of a range has a checksum.
+func (s *sums) hasAll(off, n uint64) bool {
+	list := checksum.Blank(n)
+	s.load(list, off)
+	for i := range list.Len() {
+		if list.At(i) == checksum.Unknown {
+			return false
+		}
+	}
+	return true
 }
 
 // check compares data that was read with its checksums.
@@ -194,7 +217,7 @@ type Checker struct{ sums *sums }
 // NewChecker returns the Checker for an open file of some bytes, which is to be closed after use. It checks
 // nothing unless the file is a Tracked disk that was closed in order.
 func NewChecker(file *os.File, size uint64) Checker {
-	const flags = os.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK // a process with fewer rights made these files
+	const flags = os.O_RDONLY | untrusted
 	bitmap, err := os.OpenFile(file.Name()+IntentsSuffix, flags, 0)
 	if err != nil {
 		return Checker{}

@@ -21,9 +21,14 @@ func OpenTracked(path string, wake func()) (Tracked, error) {
 	if err != nil {
 		return Tracked{}, err
 	}
-	if d.intents, err = openIntents(path, d.file); err != nil {
+	t, err := loadIntents(path, d.file)
+	if err == nil {
+		err = t.openSums(path)
+	}
+	if err != nil {
 		return Tracked{}, errors.Join(fmt.Errorf("disk %s: %w", path, err), d.Close())
 	}
+	d.intents, d.file.sums = t, t.sums
 	return Tracked{d}, nil
 }
 

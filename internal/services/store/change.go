@@ -122,6 +122,7 @@ func (s *store) growExport(name string, size uint64) error {
 	if err := checkSize(size); err != nil {
 		return err
 	}
+	defer x.verifier.checks.Hold()()
 	return x.disk.Grow(size)
 }
 
@@ -147,6 +148,9 @@ func (s *store) removeExport(name string, from wire.User) error {
 		return err
 	}
 	notes, _ := filepath.Glob(strings.TrimSuffix(x.state, ".epoch") + "@*.epoch") // of VMs that shared it
+	for _, suffix := range []string{filedisk.IntentsSuffix, filedisk.SumsSuffix, verifiedSuffix} {
+		notes = append(notes, filepath.Join(x.temp, x.name+suffix))
+	}
 	for _, path := range append(notes, x.state, x.ownerFile) {
 		err = errors.Join(err, os.RemoveAll(path))
 	}

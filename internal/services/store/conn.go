@@ -32,6 +32,7 @@ type conn struct {
 	status   statusOptions
 
 	export  *export       // set by negotiate
+	release func()        // and this: ends its hold on the checksums
 	reader  bool          // so is this: it may not write
 	holds   content       // and this: what it reads
 	user    wire.User     // the VM, if the client has said so
@@ -72,6 +73,7 @@ func newConn(s *store, nc net.Conn) *conn {
 		nc:      nc,
 		r:       bufio.NewReaderSize(nc, 64<<10),
 		log:     s.log.With("client", nc.RemoteAddr()),
+		release: func() {},
 		drained: make(chan struct{}),
 		work:    make(chan job),
 		memory:  newMemory(connectionMemory),

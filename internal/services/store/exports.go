@@ -108,6 +108,7 @@ func (s *store) openExport(e Export) (*export, error) {
 		f.Close()
 		return nil, fmt.Errorf("export %s: %w", e.Name, err)
 	}
+	x.verifier = s.startVerifier(e.Name, filepath.Join(x.temp, e.Name), f)
 	s.log.Info("export opened", "export", e.Name, "path", e.Path, "bytes", f.Size(), "epoch", x.newest.epoch)
 	return x, nil
 }

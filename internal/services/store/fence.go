@@ -24,9 +24,10 @@ type export struct {
 	device           bool
 	retired          bool // it is served no more
 	disk             disk
+	verifier         *verifier
 	readOnly         bool
 	allowUnprotected bool
-	temp             string // folder for what is kept of a frozen disk
+	temp             string // directory for its checksums, and for what is kept of a frozen disk
 
 	mu       sync.Mutex
 	toldFull time.Time        // last
@@ -200,6 +201,7 @@ func (x *export) view(number uint64) (*filedisk.Frozen, error) {
 
 // leave takes a drained connection out.
 func (x *export) leave(c *conn) {
+	c.release()
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	delete(x.conns, c)

@@ -105,6 +105,7 @@ func (x *export) retire() bool {
 		return false
 	}
 	x.retired = true
+	x.verifier.stop()
 	_ = x.disk.Close()
 	return true
 }

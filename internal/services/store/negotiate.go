@@ -93,6 +93,8 @@ func (c *conn) answer(o option) (entered bool, err error) {
 		return false, c.list(o, c.store.ailing())
 	case wire.OptSpace:
 		return false, c.space(o)
+	case wire.OptVerify:
+		return false, c.verify(o)
 	case wire.OptInfo, wire.OptGo:
 		return c.infoOrGo(o)
 	case wire.OptStructuredReply, wire.OptListMetaContext, wire.OptSetMetaContext:
@@ -235,7 +237,12 @@ func (c *conn) choose(asked string, enter bool) (x *export, holds content, err e
 		_, err := x.check(c.user, n)
 		return x, holds, err
 	}
+	if !n.Reader && !x.readOnly {
+		c.release = x.verifier.checks.Hold()
+	}
 	if err := x.enter(c, n); err != nil {
+		c.release()
+		c.release = func() {}
 		c.log.Warn("client refused", "export", asked, "reason", err)
 		return nil, nil, err
 	}

@@ -33,6 +33,8 @@
 // as the disk tells the truth. One failed fdatasync fails all later flushes: the
 // kernel has forgotten what it couldn't write.
 //
+// Each sector has a checksum, so a read of damaged data fails (verify.go).
+//
 // With TLS clients must start it before anything else, and show a certificate of
 // the same CA. Without, the listener decides who may connect.
 //
@@ -139,13 +141,14 @@ func Serve(ctx context.Context, ln net.Listener, cfg Config) error {
 }
 
 type store struct {
-	cfg     Config
-	log     *slog.Logger
-	boot    string        // tells reboots of this host apart, see description
-	look    time.Duration // between two looks for disks
-	silence time.Duration // after which a VM's host counts as lost
-	clients sync.WaitGroup
-	drives  canary.Dirs
+	cfg       Config
+	log       *slog.Logger
+	boot      string        // tells reboots of this host apart, see description
+	look      time.Duration // between two looks for disks
+	silence   time.Duration // after which a VM's host counts as lost
+	clients   sync.WaitGroup
+	drives    canary.Dirs
+	verifying chan struct{} // see verifier.turn
 
 	looking sync.Mutex         // held while exports are opened and retired; taken before mu
 	earlier map[string]*export // retired exports, by name, until their successors are open
@@ -159,7 +162,7 @@ type store struct {
 }
 
 func open(cfg Config) (*store, error) {
-	s := &store{look: lookTime, silence: vmSilence, cfg: cfg, log: cfg.Log, conns: map[*conn]struct{}{}, followed: map[string]string{}, earlier: map[string]*export{}}
+	s := &store{look: lookTime, silence: vmSilence, cfg: cfg, log: cfg.Log, verifying: make(chan struct{}, 1), conns: map[*conn]struct{}{}, followed: map[string]string{}, earlier: map[string]*export{}}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -239,6 +242,7 @@ func (s *store) close() error {
 	defer s.mu.Unlock()
 	var errs []error
 	for _, x := range s.exports {
+		x.verifier.stop()
 		err := x.disk.Sync()
 		if errors.Is(err, filedisk.ErrMoved) {
 			err = nil // no write has been acknowledged since
