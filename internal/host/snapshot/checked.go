@@ -143,12 +143,12 @@ func (c checked) readBlock(b []byte, sum blockSum) error {
 // Verify reads the disks of the snapshot at a path, and its memory if that is asked for. It finds nothing wrong with a
 // snapshot that has no checksums.
 func Verify(ctx context.Context, path string, memory bool) error {
-	return verify(ctx, path, memory, func(Source) {}, func(uint64) {})
+	return readAll(ctx, path, memory, func(Source) {}, func(uint64) {})
 }
 
 // Scrub is Verify for all files. It reads them from the drive instead of the page cache, and calls read after each block.
 func Scrub(ctx context.Context, path string, read func(bytes uint64)) error {
-	return verify(ctx, path, true, func(from Source) {
+	return readAll(ctx, path, true, func(from Source) {
 		_ = unix.Fadvise(int(from.(checked).Source.(plain).f.Fd()), 0, 0, unix.FADV_DONTNEED) // it fails only for pipes
 	}, read)
 }
@@ -161,7 +161,7 @@ func Changed(path string) (at time.Time) {
 	return at
 }
 
-func verify(ctx context.Context, path string, memory bool, opened func(Source), read func(bytes uint64)) error {
+func readAll(ctx context.Context, path string, memory bool, opened func(Source), read func(bytes uint64)) error {
 	s, err := openStored(path)
 	if err != nil {
 		return err

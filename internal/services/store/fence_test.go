@@ -193,6 +193,7 @@ func TestFenceNotKept(t *testing.T) {
 	}
 	s := start(t, Config{Exports: []Export{{Name: "disk", Path: newDisk(t)}}, StateDir: dir}, nil)
 	old := entered(t, s.addr, "disk@1")
+	s.exports[0].verifier.stop() // it writes to that directory too
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
