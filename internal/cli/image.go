@@ -167,7 +167,8 @@ func imageBuildCommand() *cobra.Command {
 		Long: "Downloads the release index, the kernel and the packages from a Debian mirror, verifies the\n" +
 			"signature and hashes, and writes a kernel, an initrd and a disk. It does not need root. Downloads\n" +
 			"are cached, and interrupted downloads are resumed. Packages whose installation scripts must run are\n" +
-			"configured in a temporary VM, once for all images with the same packages.\n\n" +
+			"configured in a temporary VM. The result is cached if two runs agree. Otherwise the scripts may\n" +
+			"generate a secret, and they run for each image.\n\n" +
 			"With --server, the guest is ordinary Debian, which you maintain with apt. --compose adds Docker and a\n" +
 			"Compose project to that. Otherwise the guest is small, and has a minimal init of tandem's.\n\n" +
 			"With --with-data, a Compose stack moves as it runs: with its containers' settings, images and files, its\n" +

@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
+	"tandem/internal/host"
 	"tandem/internal/host/codemem"
 	"tandem/internal/host/ram"
 	"tandem/internal/image/debian"
@@ -28,6 +30,9 @@ const (
 	jobSteps = 1 << 42     // steps of a job: hours
 )
 
+// jobTurn keeps jobs from running side by side on a host that is short of memory.
+var jobTurn sync.Mutex
+
 // runJob runs a guest for what it does to its disk: with no terminal, no network and no
 // hurry to be in time with the world. It returns the guest's exit code.
 //
@@ -35,6 +40,10 @@ const (
 // a job takes what its instructions take, on an idle host or a busy one, and what the guest
 // does follows from its inputs alone; only the entropy is real, for keys may be made of it.
 func runJob(ctx context.Context, j debian.Job) (code int, err error) {
+	if free, _ := host.MemInfo("MemAvailable"); free < 3*jobMemory { // if that is unknown, jobs take turns
+		jobTurn.Lock()
+		defer jobTurn.Unlock()
+	}
 	return JobMachine{Memory: jobMemory, Speed: jobSpeed}.Run(ctx, j)
 }
 

@@ -25,7 +25,6 @@ import (
 	"tandem/internal/image"
 	"tandem/internal/image/deb"
 	"tandem/internal/image/ext4"
-	"tandem/internal/image/internal/fileio"
 )
 
 // Packages have scripts, programs of the guest's CPU, which make users, alternatives,
@@ -35,7 +34,7 @@ import (
 //	                                                            │ with name, users and keys
 //	                                                            └──► disk.raw
 //
-// The tree is that of all images of the same packages. What must be each guest's own is
+// The tree is that of all images of the same packages, unless it may hold a secret (secrets.go). A guest's identity is
 // taken out of it and made at the first start (files/first).
 
 // Job is work for a guest: a kernel that starts, does something to the disk and ends.
@@ -56,7 +55,7 @@ type Disk interface {
 	io.WriterAt
 }
 
-// Machine does a Job and returns the guest's exit code.
+// Machine does a Job and returns the guest's exit code. It may be called for two jobs at a time, and gives each one fresh entropy.
 type Machine func(ctx context.Context, j Job) (code int, err error)
 
 var (
@@ -64,6 +63,8 @@ var (
 	configureScript string
 	//go:embed files/divert
 	divertScript string
+	//go:embed files/mkinitramfs
+	initramfsScript string
 )
 
 // settled are packages whose scripts need not run: in a new image they do nothing, or what
@@ -79,7 +80,7 @@ var helpers = []string{"debianutils", "mawk"}
 
 const (
 	configureDir = "/.configure" // on the disk while it is configured
-	treeKind     = "tree2"       // changes with what is kept of a configured disk
+	treeKind     = "tree3"       // changes with what is kept of a configured disk
 	workSize     = 16 << 30      // of that disk, which is sparse
 	maxFile      = 2 << 30
 )
@@ -94,7 +95,7 @@ func isSettled(name string, control map[string][]byte) bool {
 }
 
 // configure makes the tree of the configured packages, or finds it in the cache.
-func (b *Builder) configure(ctx context.Context) (err error) {
+func (b *Builder) configure(ctx context.Context) error {
 	if b.Opt.Machine == nil || !b.Opt.Essential && !b.unsettled() {
 		return nil
 	}
@@ -111,24 +112,16 @@ func (b *Builder) configure(ctx context.Context) (err error) {
 		}
 	}
 	b.setup = b.treeKey()
-	b.tree = source{unpacked: filepath.Join(b.Archive.cache, "unpacked", b.setup+"."+treeKind+".tar.zst")}
-	st, err := os.Stat(b.tree.unpacked)
-	if errors.Is(err, os.ErrNotExist) {
-		if err = b.runScripts(ctx); err == nil {
-			st, err = os.Stat(b.tree.unpacked)
-		}
-	}
-	if err != nil {
+	if err := b.findTree(ctx); err != nil {
 		return fmt.Errorf("configure the packages: %w", err)
 	}
-	b.tree.size = st.Size()
 	return nil
 }
 
 // treeKey is a hash of all that the tree is made of.
 func (b *Builder) treeKey() string {
 	h := sha256.New()
-	fmt.Fprintln(h, b.Kernel.SHA256, b.Opt.Docs, b.Archive.date().Unix(), scriptFor(b.Opt.Arch), divertScript, settled, helpers, dropped, renewed)
+	fmt.Fprintln(h, b.Kernel.SHA256, b.Opt.Docs, b.Archive.date().Unix(), scriptFor(b.Opt.Arch), divertScript, initramfsScript, settled, helpers, dropped, renewed, unsecret)
 	for _, p := range b.Packages {
 		fmt.Fprintln(h, p.SHA256)
 	}
@@ -141,16 +134,17 @@ func (b *Builder) treeKey() string {
 	return fmt.Sprintf("%x", h.Sum(nil))
 }
 
-// runScripts lets the packages' scripts run on a disk of their own, and keeps its files.
-func (b *Builder) runScripts(ctx context.Context) error {
+// runScripts lets the packages' scripts run on a disk of their own, with a clock that starts at a time. It writes the resulting tree
+// to out, unless that is nil.
+func (b *Builder) runScripts(ctx context.Context, start time.Time, out io.Writer) (treeSums, error) {
 	f, err := os.CreateTemp(filepath.Dir(b.tree.unpacked), "."+treeKind+"-*")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer f.Close()
 	defer os.Remove(f.Name())
 	if err := f.Truncate(workSize); err != nil {
-		return err
+		return nil, err
 	}
 	var busybox []byte
 	if b.below != nil {
@@ -159,37 +153,39 @@ func (b *Builder) runScripts(ctx context.Context) error {
 		busybox, err = b.fill(ctx, f, workSize, true)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	boot, err := b.Boot()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var initrd bytes.Buffer
 	if err := WriteInitrd(&initrd, busybox, boot.Modules); err != nil {
-		return err
+		return nil, err
 	}
 	c := newScriptLog(b)
 	defer c.task.Done()
-	_, err = b.Opt.Machine(ctx, Job{Arch: b.Opt.Arch, Kernel: boot.Kernel, Initrd: initrd.Bytes(), Disk: f, Size: workSize, Date: b.Archive.date(), Console: c,
+	_, err = b.Opt.Machine(ctx, Job{Arch: b.Opt.Arch, Kernel: boot.Kernel, Initrd: initrd.Bytes(), Disk: f, Size: workSize, Date: start, Console: c,
 		Append: "root=/dev/vda rw console=ttyS0 quiet " + image.NoCipherTests + " init=" + configureDir + "/init"})
 	if ctx.Err() != nil {
-		return ctx.Err()
+		return nil, ctx.Err()
 	}
 	if err = c.outcome(err); err != nil {
-		return err
+		return nil, err
 	}
 	tree, err := ext4.OpenReader(f, workSize)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return fileio.WriteTo(b.tree.unpacked, func(w io.Writer) error {
-		z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(true))
-		if err != nil {
-			return err
-		}
-		return errors.Join(writeTree(ctx, z, tree, b.Archive.date()), z.Close())
-	})
+	if out == nil {
+		return writeTree(ctx, io.Discard, tree, b.Archive.date())
+	}
+	z, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(true))
+	if err != nil {
+		return nil, err
+	}
+	sums, err := writeTree(ctx, z, tree, b.Archive.date())
+	return sums, errors.Join(err, z.Close())
 }
 
 // scriptLog reads what the scripts print: how far they are, and what failed.
@@ -299,17 +295,26 @@ var dropped = []string{
 // renewed are files that say in an image that the guest shall make them.
 var renewed = map[string]string{"/etc/machine-id": "", "/etc/iscsi/initiatorname.iscsi": "GenerateName=yes\n"}
 
+// isLog matches the files that are emptied, because they have the times of the build. A service may need their owner and mode.
+func isLog(name string) bool {
+	return strings.HasPrefix(name, "/var/log/") && strings.HasSuffix(name, "log")
+}
+
 func isDropped(name string) bool {
-	return slices.ContainsFunc(dropped, func(pattern string) bool {
+	return matches(dropped, name) || strings.HasPrefix(name, configureDir+"/")
+}
+
+func matches(patterns []string, name string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		ok, _ := path.Match(pattern, name)
-		return ok || strings.HasPrefix(name, configureDir+"/")
+		return ok
 	})
 }
 
 // writeTree puts the files of a disk into a tar. Those that the scripts wrote get the date of the release, so that
 // the time of the build leaves no trace. Those of later security updates keep theirs, which Python's compiled files record.
-func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time) error {
-	t := tar.NewWriter(w)
+func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time) (treeSums, error) {
+	t, sums := tar.NewWriter(w), treeSums{}
 	first := map[uint32]string{} // names of files that have several
 	gone := map[string]bool{}    // folders that were dropped
 	err := fs.Walk(func(f ext4.File) error {
@@ -345,7 +350,7 @@ func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time
 			if f.Links > 1 {
 				first[f.Inode] = h.Name
 			}
-			if text, ok := renewed[f.Name]; ok {
+			if text, ok := renewed[f.Name]; ok || isLog(f.Name) {
 				content = []byte(text)
 			} else {
 				content, err = fs.Content(f, maxFile)
@@ -363,9 +368,11 @@ func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time
 		if err == nil {
 			_, err = t.Write(content)
 		}
+		h.ModTime = time.Time{}
+		sums[f.Name] = sha256.Sum256(fmt.Append(nil, *h, sha256.Sum256(content)))
 		return errors.Join(err, ctx.Err())
 	})
-	return errors.Join(err, t.Close())
+	return sums, errors.Join(err, t.Close())
 }
 
 // xattrRecords returns a file's extended attributes, such as capabilities and ACLs, for its tar header.
@@ -398,6 +405,9 @@ func (r *Rootfs) job(isNew func(path string) bool) error {
 	r.File("/usr/sbin/policy-rc.d", 0o755, "#!/bin/sh\nexit 101\n") // start no services
 	r.File(configureDir+"/init", 0o755, scriptFor(r.arch))
 	r.File(configureDir+"/bin/dpkg-divert", 0o755, divertScript)
+	if r.Exists("/usr/sbin/mkinitramfs") {
+		r.File(configureDir+"/sbin/mkinitramfs", 0o755, strings.ReplaceAll(initramfsScript, "@DATE@", fmt.Sprint(r.Time.Unix())))
+	}
 	r.File(configureDir+"/preinst", 0o644, r.scripts.preinst.String())
 	r.File(configureDir+"/triggers", 0o644, strings.Join(r.triggers(isNew), "\n")+"\n")
 	return r.Err

@@ -23,13 +23,13 @@
 // /usr/sbin/tandem-init. A server (server.go) is ordinary Debian instead.
 //
 // An image is a function of the archive's release and the options: the same
-// inputs give the same bytes.
+// inputs give the same bytes, unless a package's script generates something random.
 //
 // # Why do package scripts run in a VM, and why is the result cached as a tree?
 //
 // The scripts are programs for the guest's CPU. Time in that VM is a count of steps, so the result does not depend on
 // the host; only entropy is real, because scripts generate keys. Images that differ only in name, users, keys or size
-// share the cached tree, and the disk written from it is reproducible.
+// share the cached tree, if two runs have shown that it holds nothing random (secrets.go).
 //
 // # Why is a server configured in layers?
 //
@@ -200,6 +200,8 @@ func Build(ctx context.Context, o Options) (*image.Image, error) {
 		return nil, err
 	}
 	b := &Builder{Opt: &o, Archive: a, unlock: unlock}
+	defer b.forgetOwnTrees()
+	removeUnprovenTrees(o.CacheDir)
 	if err := b.choose(); err != nil {
 		return nil, err
 	}
@@ -275,6 +277,7 @@ type Builder struct {
 	starts   source // what a guest starts from, of the kernel's package
 	setup    string // names the tree of the configured packages, if they are
 	tree     source
+	isOwn    bool         // the tree may hold secrets, and is only for this image
 	below    *Builder     // whose tree has some of the packages already, or nil
 	unlock   func() error // lets other builds use the cache
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"tandem/internal/image"
@@ -49,6 +50,7 @@ func serverOptions(t *testing.T) Options {
 
 // A second server configures only its own packages, with the triggers that they pull, also after a prune. A package that fails ends the build.
 func TestServerLayers(t *testing.T) {
+	var mu sync.Mutex
 	var triggers []string // of each job
 	o, says := serverOptions(t), "tandem: configured 0\n"
 	o.Server, o.Machine = true, func(_ context.Context, j Job) (int, error) {
@@ -57,6 +59,8 @@ func TestServerLayers(t *testing.T) {
 			return 0, err
 		}
 		text, err := fs.ReadFile("/.configure/triggers", 1<<20)
+		mu.Lock()
+		defer mu.Unlock()
 		triggers = append(triggers, strings.TrimSpace(string(text)))
 		fmt.Fprint(j.Console, says)
 		return 0, err
@@ -65,7 +69,7 @@ func TestServerLayers(t *testing.T) {
 		t.Helper()
 		o.Packages, triggers = []string{pkg}, nil
 		i, err := Build(t.Context(), o)
-		if err != nil || !slices.Equal(triggers, jobs) {
+		if err != nil || !slices.Equal(slices.Compact(triggers), jobs) {
 			t.Fatalf("%s: %v; the jobs had the triggers %q, want %q", pkg, err, triggers, jobs)
 		}
 		return i
