@@ -134,6 +134,9 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 	if err := v.checkArch(out.Config.Arch, img); err != nil {
 		return out, err
 	}
+	if err := image.CheckCommandLine(image.Arch(out.Config.Arch.String()), out.Config.Append); err != nil && v.In == vmspec.Run {
+		return out, usageError{err} // a replica checks when it boots, because it may only join a guest that runs
+	}
 	if v.Spec.AVX512 && out.Config.Arch != core.AMD64 {
 		return out, usageError{fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %v: leave out the flag", out.Config.Arch)}
 	}

@@ -415,6 +415,9 @@ func (c *running) begin() (*machine.Machine, error) {
 		c.Replica.Report(replica.Event{Kind: report.Trouble, Text: fmt.Sprintf("the VM boots, because it can't resume from the snapshot %s: %v", filepath.Base(c.Resume), err)})
 	}
 	c.switchOn()
+	if err := c.CheckCommandLine(); err != nil {
+		return nil, err
+	}
 	if err := c.LoadVariables(c.arbiter, c.Disks); err != nil {
 		return nil, err
 	}

@@ -20,6 +20,7 @@ import (
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/image"
 	"tandem/internal/machine"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
@@ -88,7 +89,7 @@ func (s *Start) into(cfg *machine.Config) error {
 	if err == nil && loaded.Arch != core.AMD64 {
 		err = errors.New("it is not a kernel for amd64: install one in the guest")
 	}
-	if err != nil {
+	if err = cmp.Or(err, image.CheckCommandLine(image.AMD64, s.Append)); err != nil {
 		return fmt.Errorf("%s: %w", s.Name, err)
 	}
 	cfg.Boot, cfg.Append = loaded.Boot, s.Append
@@ -179,6 +180,11 @@ func (v *VM) SwitchOn() (name string, why error) {
 		return "", nil
 	}
 	return v.Loader.choose(&v.Machine, v.Slots[i], v.Slots[i].Disk)
+}
+
+// CheckCommandLine refuses a machine that would hang when it is switched on. One that runs already may go on.
+func (v *VM) CheckCommandLine() error {
+	return image.CheckCommandLine(image.Arch(v.Machine.Arch.String()), v.Machine.Append)
 }
 
 // restarts is how a replica learns what a machine starts that was reset; nil if its disk doesn't

@@ -65,6 +65,7 @@ func TestSwitchOn(t *testing.T) {
 		{"the same", &Start{Name: "two", Kernel: kernel(2), Initrd: []byte("x"), Append: "b"}, nil, dir, 2, "b", ""},
 		{"none", nil, errors.New("no entry"), dir, 2, "b", "boots two: no entry"},
 		{"no kernel", &Start{Name: "three", Kernel: []byte("?")}, nil, dir, 2, "b", "boots two: three"},
+		{"too long a line", &Start{Name: "four", Kernel: kernel(4), Append: strings.Repeat("x", 2040)}, nil, dir, 2, "b", "remove 7 bytes"},
 		{"none, and none was kept", nil, errors.New("no entry"), t.TempDir(), 0, "made", "imported with: no entry"},
 	} {
 		start, unread = c.start, c.err

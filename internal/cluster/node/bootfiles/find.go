@@ -98,6 +98,7 @@ type found struct {
 	Sum      string `json:"sha256,omitempty"`
 	Arch     string `json:"arch,omitempty"`
 	Seed     string `json:"seed,omitempty"`
+	Append   string `json:"append,omitempty"`    // the image's part of the kernel command line
 	DiskSize uint64 `json:"disk_size,omitempty"` // 0: the image's disk is not on this host
 	DiskUsed uint64 `json:"disk_used,omitempty"`
 	Problem  string `json:"problem,omitempty"` // why there is no Sum
@@ -186,7 +187,7 @@ func (bf *Finder) findImage(name string, keep bool) (f found, err error) {
 		_, statErr := os.Stat(dir)
 		return found{Absent: errors.Is(statErr, fs.ErrNotExist)}, err
 	}
-	f = found{Arch: string(img.Manifest.Arch()), Seed: img.Manifest.SeedSum(), PCFirmware: image.IsFirmwareFile(img.Firmware)}
+	f = found{Arch: string(img.Manifest.Arch()), Seed: img.Manifest.SeedSum(), Append: img.Append, PCFirmware: image.IsFirmwareFile(img.Firmware)}
 	if f.Sum, err = image.ManifestSum(dir); err != nil {
 		return f, err
 	}

@@ -47,7 +47,7 @@ type NotFoundError struct{ error }
 // Pin sets a spec's Pins and Arch from what the hosts have. self is the host that was asked.
 func Pin(s *client.Spec, findings []Finding, self string) error {
 	var pins client.Pins
-	arch, pcFirmware := "", false
+	arch, pcFirmware, ownArgs := "", false, ""
 	for _, item := range BootItems(*s, &pins) {
 		f, err := choose(item, findings, self)
 		if err != nil {
@@ -57,7 +57,7 @@ func Pin(s *client.Spec, findings []Finding, self string) error {
 		switch item.kind {
 		case KindImage:
 			arch, pins.Seed, pcFirmware = f.Arch, f.Seed, f.PCFirmware
-			pins.SlowBoot = f.Hardware.SlowBoot
+			pins.SlowBoot, ownArgs = f.Hardware.SlowBoot, f.Append
 			for _, h := range findings {
 				if has := h.Items[KindImage]; pins.DiskHost == "" && has.Sum == f.Sum && has.DiskSize > 0 {
 					pins.DiskHost, pins.DiskSize, pins.DiskUsed = h.host, has.DiskSize, has.DiskUsed
@@ -70,7 +70,7 @@ func Pin(s *client.Spec, findings []Finding, self string) error {
 			pcFirmware = f.PCFirmware
 		}
 	}
-	if err := CheckPins(&pins); err != nil {
+	if err := cmp.Or(CheckPins(&pins), image.CheckCommandLine(image.Arch(arch), ownArgs, s.Append)); err != nil {
 		return err
 	}
 	if arch == string(image.AMD64) {
@@ -81,6 +81,18 @@ func Pin(s *client.Spec, findings []Finding, self string) error {
 		return err
 	}
 	return specs.CheckEngine(*s)
+}
+
+// CheckCommandLine refuses a change of --append with which a pinned VM would hang. On a witness, which has no boot files, it finds nothing.
+func (bc *Cache) CheckCommandLine(now, was client.Spec) error {
+	if now.Append == was.Append || now.Pins == nil || now.Pins.Image == "" {
+		return nil
+	}
+	m, _ := image.ReadManifest(bc.BootCache().ImageDir(now.Pins.Image)) // without it, the replica refuses to boot
+	if err := image.CheckCommandLine(m.Arch(), m.Append, now.Append); err != nil {
+		return api.Refuse("%w", err)
+	}
+	return nil
 }
 
 // choose decides which host's file a name means: that of the host that was asked, or else the

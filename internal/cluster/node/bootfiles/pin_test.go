@@ -40,6 +40,16 @@ func TestFirmwareNeedsNewHosts(t *testing.T) {
 	}
 }
 
+// A VM is refused if its --append and its image's arguments are together too long for Linux.
+func TestCommandLineFits(t *testing.T) {
+	has := Finding{host: "a", Items: map[string]found{KindImage: {Sum: strings.Repeat("1", 64), Arch: "amd64", Append: "console=ttyS0 " + strings.Repeat("x", 1032)}}}
+	for size, fits := range map[int]bool{1000: true, 1001: false} {
+		if err := Pin(&client.Spec{Image: "long", Append: strings.Repeat("y", size)}, []Finding{has}, "a"); (err == nil) != fits {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+}
+
 // A bridge that some hosts lack is a warning, and one that all lack is an error. A silent host may have it.
 func TestJudgeBridge(t *testing.T) {
 	lacks, has, silent := Finding{host: "a", Bridge: "no br0"}, Finding{host: "b"}, Finding{host: "b", err: errors.New("it is down")}
