@@ -57,6 +57,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"POST images/disc":                           api.Answer(api.WithBody(n.cache.FetchDiscForPeer)),
 		"GET images/files/{sum}":                     n.cache.ServeBootFile,
 		"GET images/disk":                            n.finder.ServeImageDisk,
+		"GET images/disk-version":                    api.Answer(api.WithQuery(n.finder.ImageVersionHere)),
 		"GET images/disk-ranges":                     api.Answer(api.WithQuery(n.finder.ImageRanges)),
 	} {
 		method, path, _ := strings.Cut(route, " ")

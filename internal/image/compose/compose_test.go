@@ -44,6 +44,8 @@ const standIns = `
 #!/bin/sh
 for command; do [ "$command" != -O ] || exit 0; done
 exec sh -c "$command"
+-- bin/sync --
+#!/bin/sh
 -- bin/docker --
 #!/bin/sh
 cd
@@ -52,6 +54,7 @@ case "$1 $2" in
 'container inspect') sed "s/RUNS/$([ -e stopped ] && echo false || echo true)/" container.json ;;
 *inspect) cat $1.json ;;
 inspect*) echo 12345 ;;
+info*) [ ! -e info ] || cat info ;;
 diff*) [ ! -e layer$3 ] || cat diff$3 ;;
 export*) tar -C layer$3 -c . ;;
 save*) echo "$*" >>log; cat web.tar ;;
@@ -72,7 +75,7 @@ func oldHost(t *testing.T, files string) (home string, web v1.Image) {
 	config, _ := web.ConfigFile()
 	config.Architecture = "amd64"
 	web, _ = mutate.ConfigFile(web, config)
-	ok(t, cmp.Or(os.Chmod("bin/ssh", 0o755), os.Chmod("bin/docker", 0o755), tarball.WriteToFile("web.tar", name.MustParseReference("web:latest"), web)))
+	ok(t, cmp.Or(os.Chmod("bin/ssh", 0o755), os.Chmod("bin/sync", 0o755), os.Chmod("bin/docker", 0o755), tarball.WriteToFile("web.tar", name.MustParseReference("web:latest"), web)))
 	return home, web
 }
 

@@ -111,6 +111,9 @@ func (d *data) walk(ctx context.Context, disk *ext4.FS, s origin.Selection, prog
 		if left--; !ok || left < 0 {
 			return fmt.Errorf("%s sent %.100q, which is not in the plan", d.from.Name, h.Name)
 		}
+		if d.stack.shiftsOwners && !d.all && max(h.Uid, h.Gid) >= firstShifted { // checkOwners has seen to a move
+			return d.shiftedOwners(h.Name)
+		}
 		h.Name = to[1:]
 		err := disk.Extract(h, io.TeeReader(body, progress))
 		if errors.Is(err, ext4.ErrXattr) {

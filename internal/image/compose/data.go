@@ -102,6 +102,9 @@ func (d *data) survey(ctx context.Context, output string) (err error) {
 	if err := cmp.Or(d.exclude(ctx, output), d.stat(ctx), d.checkMounts(ctx), d.err); err != nil {
 		return err
 	}
+	if err := d.checkOwners(); err != nil {
+		return err
+	}
 	d.settleEnvironment()
 	d.place()
 	for _, it := range d.roots {
@@ -283,7 +286,31 @@ func (d *data) warnOfWriters() {
 			}
 		}
 	}
-	if d.all && d.stack.shiftsOwners {
-		d.warn(d.from.Name, "its Docker gives the containers' users other numbers, and the guest's does not: correct the owners of the data in the guest")
+}
+
+// shiftedOwners returns the error for data of a rootless Docker, or of one with userns-remap. It names the values for --leave-out.
+func (d *data) shiftedOwners(names ...string) error {
+	var flags []string
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		flags = append(flags, "--leave-out", name)
 	}
+	return fmt.Errorf("the Docker of %s is rootless or remaps users, so the guest would get wrong owners: move that data with docker cp -a, and add %s",
+		d.from.Name, origin.Quote(flags...))
+}
+
+// firstShifted is above the IDs of a system's own users, and below those that it lends to containers (subuid(5)).
+const firstShifted = 1 << 16
+
+// checkOwners refuses a move that would copy the owners that files have outside the containers.
+func (d *data) checkOwners() error {
+	var names []string
+	for _, it := range d.with(copied) {
+		if it.isMount || it.key != "" {
+			names = append(names, cmp.Or(it.key, it.path))
+		}
+	}
+	if d.all && d.stack.shiftsOwners && len(names) > 0 {
+		d.err = cmp.Or(d.err, d.shiftedOwners(names...))
+	}
+	return d.err
 }

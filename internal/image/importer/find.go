@@ -112,6 +112,11 @@ func (in *importing) find(ctx context.Context, c container, places []string, old
 			return nil, fmt.Errorf("the file %.200q could be either %.200q or %.200q: copy each into a subdirectory that is named like its old directory or storage", p, other, oldName)
 		}
 		in.oldNames[id] = oldName
+		if d, is := c.(directory); is { // an archive is watched as a whole
+			if err := in.watch(ctx, filepath.Join(d.name, p)); err != nil {
+				return nil, fileio.Why(err)
+			}
+		}
 		f, err := c.open(ctx, p)
 		if err != nil {
 			return nil, err

@@ -32,6 +32,7 @@ import (
 	"slices"
 	"strings"
 
+	"tandem/internal/base/steady"
 	"tandem/internal/image"
 	"tandem/internal/image/boot"
 	"tandem/internal/image/deb"
@@ -96,7 +97,7 @@ func Import(ctx context.Context, o ImportOptions) (*image.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	in := &importing{ImportOptions: &o, oldNames: map[string]string{}}
+	in := &importing{ImportOptions: &o, oldNames: map[string]string{}, stamps: map[string]steady.Stamp{}}
 	defer in.close()
 	if err := in.open(ctx); err != nil {
 		return nil, err
@@ -113,6 +114,9 @@ func Import(ctx context.Context, o ImportOptions) (*image.Image, error) {
 		if err := in.examine(ctx, tmp, m); err != nil {
 			return err
 		}
+		if err := image.CheckCommandLine(o.Archive.Arch, m.Append); err != nil {
+			return err
+		}
 		for i, more := range in.disks[1:] {
 			if err := copyDisk(ctx, filepath.Join(tmp, image.DiskFile(i+1)), more, more.size, o.Archive.Progress); err != nil {
 				return fmt.Errorf("disk %s: %w", more.name, err)
@@ -123,7 +127,8 @@ func Import(ctx context.Context, o ImportOptions) (*image.Image, error) {
 				return err
 			}
 		}
-		return copyDisk(ctx, filepath.Join(tmp, image.DiskName), d, m.DiskSize, o.Archive.Progress)
+		err := copyDisk(ctx, filepath.Join(tmp, image.DiskName), d, m.DiskSize, o.Archive.Progress)
+		return cmp.Or(in.checkSteady(ctx), err) // a change may be the cause of that error
 	})
 }
 

@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"tandem/internal/base/sandbox"
+	"tandem/internal/base/steady"
 	"tandem/internal/image"
 	"tandem/internal/image/internal/fileio"
 	"tandem/internal/image/qcow2"
@@ -48,6 +49,8 @@ type importing struct {
 	disks []storedDisk
 	undo  []func()
 
+	stamps map[string]steady.Stamp // of the user's files, by name
+
 	checksums checksums         // nil without a manifest
 	oldNames  map[string]string // under which the files were found, by what container.identify returns
 }
@@ -60,7 +63,7 @@ func (in *importing) close() {
 
 // open reads the file to import, and opens all disks of its machine. The one that boots comes first.
 func (in *importing) open(ctx context.Context) error {
-	f, err := in.openFile(in.File)
+	f, err := in.openSource(ctx, in.File)
 	if err != nil {
 		return fmt.Errorf("disk %s: %w: give a raw disk or qcow2 file, or a machine's description", in.File, fileio.Why(err))
 	}
@@ -88,6 +91,33 @@ func (in *importing) open(ctx context.Context) error {
 
 // whole reads a file from its beginning.
 func whole(f io.ReaderAt) io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
+
+// openSource opens a file of the user's, which must not change until the import is complete.
+func (in *importing) openSource(ctx context.Context, name string) (*os.File, error) {
+	if err := in.watch(ctx, name); err != nil {
+		return nil, err
+	}
+	return in.openFile(name)
+}
+
+func (in *importing) watch(ctx context.Context, name string) (err error) {
+	if _, known := in.stamps[name]; !known {
+		in.stamps[name], err = steady.Take(ctx, name)
+	}
+	return err
+}
+
+// checkSteady refuses a copy that may be torn.
+func (in *importing) checkSteady(ctx context.Context) error {
+	for _, s := range in.stamps {
+		if err := s.Check(ctx); errors.Is(err, steady.ErrChanged) {
+			return fmt.Errorf("%w: shut its machine down, or wait until the file is complete, and import it again", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 func (in *importing) openFile(name string) (*os.File, error) {
 	f, err := os.Open(name)
@@ -174,7 +204,7 @@ func (in *importing) addGiven(ctx context.Context, name string) error {
 		return err
 	}
 	dir, base := directory{filepath.Dir(full), true}, filepath.Base(full)
-	f, err := in.openFile(name)
+	f, err := in.openSource(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -19,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/base/sparse"
+	"tandem/internal/base/steady"
 	"tandem/internal/image/ext4"
 	"tandem/internal/image/internal/fileio"
 )
@@ -101,7 +101,46 @@ func dataBytes(f *os.File, st fs.FileInfo) (sum int64) {
 }
 
 func (localFiles) Walk(ctx context.Context, s Selection, fn func(*tar.Header, io.Reader) error) error {
-	var changed error
+	if s.Shallow {
+		return s.stream(ctx, fn)
+	}
+	var stamps []steady.Stamp
+	before, err := s.versions(ctx, func(path string) error {
+		stamp, err := steady.Take(ctx, path)
+		stamps = append(stamps, stamp)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	failure := s.stream(ctx, fn)
+	after, err := s.versions(ctx, func(string) error { return nil })
+	if err == nil {
+		err = compareListings(before, after) // a change may be the cause of the failure
+	}
+	for i := 0; i < len(stamps) && err == nil && failure == nil; i++ {
+		err = stamps[i].Check(ctx)
+	}
+	return cmp.Or(err, failure)
+}
+
+// versions lists the files, and calls regular for each that has content.
+func (s Selection) versions(ctx context.Context, regular func(path string) error) (map[string]steady.Version, error) {
+	list := map[string]steady.Version{}
+	return list, s.each(ctx, func(path, first string, st fs.FileInfo) error {
+		v := steady.VersionOf(st)
+		if s.hasException(path) {
+			v = steady.Version{Inode: v.Inode}
+		}
+		v.AwaitTick()
+		if list[path] = v; first == "" && st.Mode().IsRegular() {
+			return regular(path)
+		}
+		return nil
+	})
+}
+
+func (s Selection) stream(ctx context.Context, fn func(*tar.Header, io.Reader) error) error {
 	buffer := make([]byte, 64<<10) // Linux's limit for attributes
 	err := s.each(ctx, func(path, first string, st fs.FileInfo) error {
 		if first != "" {
@@ -123,13 +162,9 @@ func (localFiles) Walk(ctx context.Context, s Selection, fn func(*tar.Header, io
 		if dataBytes(f, st) < st.Size() {
 			h.Typeflag = tar.TypeGNUSparse
 		}
-		err = fn(h, io.NewSectionReader(f, 0, h.Size))
-		if now, err := f.Stat(); err == nil && !now.ModTime().Equal(st.ModTime()) {
-			changed = fmt.Errorf("%w: %q", ErrChanged, path)
-		}
-		return err
+		return fn(h, io.NewSectionReader(f, 0, h.Size))
 	})
-	return cmp.Or(ctx.Err(), err, changed)
+	return cmp.Or(ctx.Err(), err)
 }
 
 func header(path string, st fs.FileInfo, buffer []byte) (*tar.Header, error) {

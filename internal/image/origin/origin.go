@@ -23,10 +23,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
 
+	"tandem/internal/base/steady"
 	"tandem/internal/image/internal/fileio"
 )
 
@@ -55,7 +57,8 @@ type Files interface {
 	ReadFile(ctx context.Context, path string) ([]byte, error)
 	// Measure also finds the files that Walk could not read.
 	Measure(ctx context.Context, s Selection) (Usage, error)
-	// Walk streams files with all their attributes. It leaves sockets out.
+	// Walk streams files with all their attributes. It leaves sockets out. Unless the selection is shallow, it fails with
+	// ErrChanged if the files were not all as they are streamed at one moment.
 	Walk(ctx context.Context, s Selection, fn func(*tar.Header, io.Reader) error) error
 }
 
@@ -75,11 +78,32 @@ type Selection struct {
 	Shallow       bool // without the directories' contents
 }
 
+// hasException reports whether a directory may change because of a file that is not selected.
+func (s Selection) hasException(dir string) bool {
+	return slices.ContainsFunc(s.Except, func(path string) bool { return filepath.Dir(path) == dir })
+}
+
+// compareListings returns ErrChanged unless two listings of a Selection are equal.
+func compareListings[V comparable](before, after map[string]V) error {
+	var changed []string
+	for _, pair := range [][2]map[string]V{{before, after}, {after, before}} {
+		for path, was := range pair[0] {
+			if now, exists := pair[1][path]; !exists || now != was {
+				changed = append(changed, path)
+			}
+		}
+	}
+	if len(changed) == 0 {
+		return nil
+	}
+	return steady.Changed(slices.Max(changed)) // a file says more than its directory
+}
+
 // Usage is the size of a Selection, without its holes.
 type Usage struct{ Bytes, Files int64 }
 
 // ErrChanged is the error of a Walk that is complete, but not consistent.
-var ErrChanged = errors.New("a file changed while it was copied")
+var ErrChanged = steady.ErrChanged
 
 // Open connects to the machine of a path or of ssh://[USER@]HOST[:PORT]/PATH, and returns the absolute path there.
 func Open(ctx context.Context, address string) (m *Machine, path string, err error) {

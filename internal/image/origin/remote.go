@@ -5,6 +5,7 @@ package origin
 import (
 	"archive/tar"
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,6 +84,14 @@ func (s Selection) tar(options ...string) []string {
 	return slices.Concat(command, options, s.Paths)
 }
 
+func (s Selection) find(expression ...string) []string {
+	command := slices.Concat([]string{"find"}, s.Paths, []string{"-ignore_readdir_race"})
+	for _, path := range s.Except {
+		command = append(command, "-path", wildcard.ReplaceAllString(path, `\$0`), "-prune", "-o")
+	}
+	return append(command, expression...)
+}
+
 var (
 	wildcard = regexp.MustCompile(`[][*?\\]`)
 	totals   = regexp.MustCompile(`(?m)^Total bytes written: (\d{1,15}) `)
@@ -101,13 +110,8 @@ func (m remoteFiles) Measure(ctx context.Context, s Selection) (u Usage, err err
 	if _, err = fmt.Sscan(string(total[1]), &u.Bytes); err != nil {
 		return u, err
 	}
-	find := slices.Concat([]string{"find"}, s.Paths, []string{"-ignore_readdir_race"})
-	for _, path := range s.Except {
-		find = append(find, "-path", wildcard.ReplaceAllString(path, `\$0`), "-prune", "-o")
-	}
 	// A file that has only vanished has no size.
-	find = append(find, strings.Fields("-type f ! -readable -size +0 -print -quit -o -printf .")...)
-	if out, err = m.Output(ctx, find...); err != nil {
+	if out, err = m.Output(ctx, s.find(strings.Fields("-type f ! -readable -size +0 -print -quit -o -printf .")...)...); err != nil {
 		return u, err
 	}
 	if closed := strings.TrimLeft(string(out), "."); closed != "" {
@@ -121,11 +125,45 @@ func (m remoteFiles) Walk(ctx context.Context, s Selection, fn func(*tar.Header,
 	if len(s.Paths) == 0 {
 		return nil
 	}
-	err := m.streamArchive(ctx, s.tar("--file=-"), fn)
-	if e, ok := errors.AsType[*commandError](err); ok && e.code == 1 { // tar(1), "Return value"
-		return fmt.Errorf("%w %w", ErrChanged, err)
+	if !s.Shallow { // after a sync, a write to a page that is mapped into memory gives its file a new time too
+		if _, err := m.Output(ctx, append([]string{"sh", "-c", `sync -f "$@" || sync`, "sh"}, s.Paths...)...); err != nil {
+			return err
+		}
 	}
-	return err
+	before, err := m.versions(ctx, s)
+	if err != nil {
+		return err
+	}
+	err = m.streamArchive(ctx, s.tar("--file=-"), fn)
+	if e, ok := errors.AsType[*commandError](err); ok && e.code == 1 { // tar(1), "Return value"
+		return fmt.Errorf("a file %w %w", ErrChanged, err)
+	} else if err != nil {
+		return err
+	}
+	after, err := m.versions(ctx, s)
+	return cmp.Or(err, compareListings(before, after))
+}
+
+// maxListing bounds the bytes of a listing, which is enough for some millions of files.
+const maxListing = 2 << 30
+
+// versions lists the inode, the size and the times of each file. tar notices only a change to the file that it is reading.
+func (m remoteFiles) versions(ctx context.Context, s Selection) (map[string]string, error) {
+	list := map[string]string{}
+	if s.Shallow {
+		return list, nil
+	}
+	return list, m.Stream(ctx, s.find("!", "-type", "s", "-printf", `%i,%s,%T@,%C@ %p\0`), func(r io.Reader) error {
+		text, err := fileio.ReadAll(r, maxListing)
+		for entry := range strings.SplitSeq(string(text), "\x00") {
+			version, name, _ := strings.Cut(entry, " ")
+			if s.hasException(name) {
+				version, _, _ = strings.Cut(version, ",")
+			}
+			list[name] = version
+		}
+		return err
+	})
 }
 
 // streamArchive calls fn for each entry of the tar archive that a command prints.

@@ -3,6 +3,7 @@
 package bootfiles
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/steady"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/site"
@@ -107,8 +109,9 @@ func (bf *Finder) findDisc(path string, keep bool) (found, error) {
 		return found{Absent: errors.Is(err, fs.ErrNotExist)}, err
 	}
 	defer file.Close()
+	before, unknown := file.Stat()
 	size, err := site.DiscSize(file)
-	if err != nil {
+	if err = cmp.Or(unknown, err); err != nil {
 		return found{}, err
 	}
 	whole := func() io.Reader { return io.NewSectionReader(file, 0, int64(size)) }
@@ -119,6 +122,10 @@ func (bf *Finder) findDisc(path string, keep bool) (found, error) {
 	f := found{Sum: fmt.Sprintf("%x", h.Sum(nil))}
 	if keep {
 		err = bf.cache.cacheIn(bf.cache.discCache(), f.Sum, func(put func(io.Reader) error) error { return put(whole()) })
+	}
+	// The two reads agree although a download adds to the file.
+	if after, unknown := file.Stat(); unknown == nil && steady.VersionOf(after) != steady.VersionOf(before) {
+		err = fmt.Errorf("%w: wait until the file is complete, and try again", steady.Changed(path))
 	}
 	return f, err
 }

@@ -3,6 +3,7 @@
 package bootfiles
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"strconv"
 
 	"tandem/client"
+	"tandem/internal/base/steady"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/registry"
@@ -44,6 +46,31 @@ func (bf *Finder) ImageSource(ctx context.Context, s *registry.Snapshot, name st
 	return &peerDisk{host: peer.Name, size: size, get: func(route string, from uint64) (io.ReadCloser, error) {
 		return bf.peers.GetFromPeer(ctx, peer, fmt.Sprintf("images/%s?%s&from=%d", route, query.Encode(), from))
 	}}, nil
+}
+
+// ImageVersion returns a text that changes whenever the disk that ImageSource opens does. It is empty if the image is on a host that can't tell.
+func (bf *Finder) ImageVersion(ctx context.Context, s *registry.Snapshot, name string, pins *client.Pins, slot int) (version string, err error) {
+	pins = cmp.Or(pins, &client.Pins{})
+	query := url.Values{"image": {name}, "manifest": {pins.Image}, "slot": {fmt.Sprint(slot)}}
+	if pins.DiskHost == "" || pins.DiskHost == bf.records.Self() {
+		return bf.ImageVersionHere(ctx, query)
+	}
+	peer, _ := s.Node(pins.DiskHost) // ImageSource reports a host that has left
+	if err = bf.peers.AskPeer(ctx, peer, discTime, "GET", "images/disk-version?"+query.Encode(), nil, &version); client.Missing(err) {
+		return "", nil
+	}
+	return version, err
+}
+
+// ImageVersionHere is ImageVersion for an image of this host.
+func (bf *Finder) ImageVersionHere(ctx context.Context, query url.Values) (string, error) {
+	slot, _ := strconv.Atoi(query.Get("slot")) // The default is the first disk.
+	path, err := bf.localImageDisk(query.Get("image"), query.Get("manifest"), slot)
+	if err != nil {
+		return "", api.Refuse("%w", err)
+	}
+	stamp, err := steady.Take(ctx, path)
+	return stamp.String(), err
 }
 
 // localImageDisk returns the path of the disk of an image on this host. Its manifest must have the

@@ -42,6 +42,8 @@ type Fill struct {
 	Token       string `json:"token,omitempty"`        // the owner's name under which the task claims an epoch
 	Filled      bool   `json:"filled,omitempty"`       // all data has been written
 
+	Sources sourceVersions `json:"sources,omitempty"` // from before the first read
+
 	GenerationID string `json:"generation_id,omitempty"` // the ID that the VM gets with its new disks
 }
 

@@ -163,9 +163,12 @@ func (p *fillAttempt) meter(ctx context.Context, replicated bool) func(bytes uin
 }
 
 // stageDisks writes the new files of the replicated disks.
-func (p *fillAttempt) stageDisks(ctx context.Context, _ *registry.Snapshot) error {
+func (p *fillAttempt) stageDisks(ctx context.Context, s *registry.Snapshot) (err error) {
 	if p.Job.patch != nil {
 		return p.catchUp(ctx)
+	}
+	if p.Sources, err = p.filler.versionsOf(ctx, s, p.Job); err != nil {
+		return err
 	}
 	slots := slices.DeleteFunc(slices.Clone(p.Job.Slots), func(slot int) bool { return p.staged(slot) == "" })
 	if len(slots) == 0 {
@@ -205,6 +208,9 @@ func (p *fillAttempt) writeDisks(ctx context.Context, s *registry.Snapshot) erro
 		if err := p.filler.checkStillOff(ctx, p.Job.Of, p.SourceEpoch); err != nil {
 			return err
 		}
+	}
+	if err := p.filler.checkVersions(ctx, s, p.Job, p.Sources); err != nil {
+		return err
 	}
 	return p.filler.finishReplicated(p.VM, p.Job, claim)
 }

@@ -35,10 +35,15 @@ func (fl *Filler) snapshotOff(ctx context.Context, r *tasks.Run, vm string, numb
 
 func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v client.VM, number, epoch uint64) error {
 	var slots []event.DeviceID
+	disks := Filling{Of: v.Name}
 	for i, disk := range v.Spec.Disks {
 		if !disk.IsEmpty() && !stores.ReadOnlyDisk(ctx, disk.Address()) {
-			slots = append(slots, event.DeviceID(i))
+			slots, disks.Slots = append(slots, event.DeviceID(i)), append(disks.Slots, i)
 		}
+	}
+	versions, err := fl.versionsOf(ctx, s, disks)
+	if err != nil {
+		return err
 	}
 	flash, err := fl.records.StoredFlash(ctx, v.Name)
 	if err != nil {
@@ -51,7 +56,9 @@ func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v client.
 		if slot == snapshot.VariablesSlot {
 			return snapshot.FlashSource(flash), nil
 		}
-		return fl.source(ctx, s, Filling{Of: v.Name}, int(slot))
+		return fl.source(ctx, s, disks, int(slot))
 	}
-	return snapshot.KeepDisks(ctx, fl.local.SnapshotsOf(v.Name), number, slots, open, func() error { return fl.checkStillOff(ctx, v.Name, epoch) })
+	return snapshot.KeepDisks(ctx, fl.local.SnapshotsOf(v.Name), number, slots, open, func() error {
+		return cmp.Or(fl.checkStillOff(ctx, v.Name, epoch), fl.checkVersions(ctx, s, disks, versions))
+	})
 }

@@ -48,6 +48,9 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 	if q.Append != nil {
 		v.Spec.Append, warnings = *q.Append, nil
 	}
+	if err := cr.cache.CheckCommandLine(v.Spec, old.Spec); err != nil {
+		return client.VM{}, err
+	}
 	warnings = append(warnings, specs.LostRoute(v, old.Spec)...)
 	if len(q.Networks) == 0 && !s.Template(old) { // A template has no clients.
 		warnings = append(warnings, specs.Unplug(&v, old.Name)...)
@@ -120,8 +123,7 @@ func checkGiven(disks []client.Disk, networks []string, commandLine string, orig
 	return nil
 }
 
-// cloneDisks gives a clone disks of its own, and returns the slots that must be filled. It skips empty drives, read-only disks and
-// disks that are shared on purpose.
+// cloneDisks gives a clone disks of its own, and returns the slots that must be filled. It skips empty drives and read-only disks.
 func cloneDisks(ctx context.Context, s *client.Spec, of string, q client.CloneRequest) (slots []int, err error) {
 	sizes := s.Sizes
 	s.Disks, s.Sizes = slices.Clone(s.Disks), make([]uint64, len(s.Disks))
@@ -142,9 +144,10 @@ func cloneDisks(ctx context.Context, s *client.Spec, of string, q client.CloneRe
 		if err != nil {
 			return nil, err
 		}
-		if vmspec.SharesDisk(disk) || stores.ReadOnlyDisk(ctx, address) {
+		if stores.ReadOnlyDisk(ctx, address) {
 			continue
 		}
+		disk, _, _ = disk.CutOption("writers") // no other VM has the copy
 		switch {
 		case len(given) > 0 && given[0] == vmspec.Replicated:
 			disk, given = client.Disk(site.NewReplicated()), given[1:]
