@@ -421,6 +421,12 @@ tofu:
 	@command -v $(TOFU) >/dev/null || { command -v micromamba >/dev/null && micromamba create -y -q -p $(HOME)/.cache/tandem/tools/opentofu -c conda-forge opentofu; } || \
 		{ echo "OpenTofu is needed: put tofu into the PATH, or install micromamba, which gets it from conda-forge"; exit 1; }
 
+RESTIC ?= $(HOME)/.cache/tandem/tools/restic/bin/restic
+restic-test: build ## the manual's backup script, word for word, among failures; as root
+	@test -x $(RESTIC) || { command -v micromamba >/dev/null && micromamba create -y -q -p $(HOME)/.cache/tandem/tools/restic -c conda-forge restic; } || \
+		{ echo "restic 0.17 or newer is needed: set RESTIC to its path, or install micromamba, which gets it from conda-forge"; exit 1; }
+	TANDEM_RESTIC=$(RESTIC) $(E2E)/admin -run TestResticRecipe
+
 WEED ?= $(or $(shell command -v weed),$(HOME)/.cache/tandem/tools/seaweedfs/bin/weed)
 .PHONY: weed
 weed:

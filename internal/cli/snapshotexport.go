@@ -69,7 +69,7 @@ func exportSnapshotCommand() *cobra.Command {
 		"neither compressed nor encrypted, so that restic or borg stores only what changed since the last backup.\n\n" +
 		"SNAPSHOT may be 'latest'. Without FILE, or with -, the stream goes to standard output. Ask on any host."
 	c.Example = "  tandem snapshot export web 20261217-174512.123 web.snapshot\n" +
-		"  tandem snapshot export web latest --no-memory | restic backup --stdin --stdin-filename web.snapshot"
+		"  restic backup --stdin-filename web.snapshot --stdin-from-command -- tandem snapshot export web 20261217-174512.123"
 	c.Flags().BoolVar(&noMemory, "no-memory", false, "leave out the guest's memory: the VM can then boot from the snapshot, but not resume")
 	return c
 }

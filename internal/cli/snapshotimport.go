@@ -64,7 +64,7 @@ func importSnapshotCommand() *cobra.Command {
 		"Nothing is kept unless the whole stream is valid. Under its old name, the VM gets the network that the stream names, so give\n" +
 		"--network for a stream that you do not trust. Without FILE, or with -, the stream is read from standard input."
 	c.Example = "  tandem snapshot import web.snapshot --start\n" +
-		"  restic dump latest web.snapshot | tandem snapshot import --name trial --network none\n" +
+		"  restic dump --path /web.snapshot latest web.snapshot | tandem snapshot import --name trial --network none\n" +
 		"  tandem snapshot import web.snapshot --verify"
 	f := c.Flags()
 	f.StringVar(&q.Name, "name", "", "name of the VM; default: the name it had")
