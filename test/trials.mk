@@ -469,7 +469,7 @@ release-test: export ARCHES = $(shell $(GO) env GOARCH)
 release-test: tools tofu release ## Ansible and OpenTofu find the role and the provider in a release's packages and archives; as root
 	TANDEM_TOFU=$(TOFU) TANDEM_RELEASE=$(CURDIR)/$(DIST)/release $(E2E)/admin -run 'TestRelease$$'
 
-LAST_RELEASE = 6a821f59
+LAST_RELEASE = 9c60e013
 ansible-test: TOOLS = ansible-core openssh-client curl mmdebstrap systemd-container iproute2 dnsmasq-base
 ansible-test: ARCHES = $(shell $(GO) env GOARCH)
 #> waiting root: nothing, but the playbooks install and upgrade a cluster

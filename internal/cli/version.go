@@ -20,7 +20,7 @@ import (
 )
 
 // version is the number of this release, with -dev while it is in development. The Makefile reads it here.
-var version = "0.11.0-dev"
+var version = "0.12.0-dev"
 
 // What the Makefile says of the source, since the go command does not always see its
 // repository.

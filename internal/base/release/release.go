@@ -11,7 +11,7 @@ type Number int
 
 const (
 	// Current is the release of this program.
-	Current Number = 11
+	Current Number = 12
 	// Oldest is the oldest release that may run beside this program.
 	Oldest = Current - 1
 

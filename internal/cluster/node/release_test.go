@@ -109,7 +109,8 @@ func TestReleasesAtStart(t *testing.T) {
 		"the previous one's copy": {prepare: func(m stopped) { m.withCopy(release.Oldest.String() + ".0 (6a821f5)") }},
 		"a copy too old":          {func(m stopped) { m.withCopy("0.9.0") }, 9, "the running copy of db"},
 		"a copy without version":  {func(m stopped) { m.withCopy("") }, 0, "the running copy of db"},
-		"a server of 0.10":        {prepare: func(m stopped) { m.withServer(0) }},
+		"the previous one":        {prepare: func(m stopped) { m.withServer(release.Oldest) }},
+		"a server of 0.10":        {func(m stopped) { m.withServer(0) }, 10, "b"},
 		"a server too new":        {func(m stopped) { m.withServer(tooNew) }, tooNew, "b"},
 		"a server too old":        {func(m stopped) { m.withOldServer(true) }, 0, "the server at 127.0.0.1"},
 		"an old server's return":  {prepare: func(m stopped) { stored(release.Current)(m); m.withOldServer(true) }},
@@ -175,20 +176,21 @@ func TestJoinWithWrongRelease(t *testing.T) {
 // A server that is up with a wrong release is a condition, and gets no new copies. Its heartbeat counts before its record, and
 // the record of a machine that is off only holds back what needs all machines.
 func TestWrongReleaseTurnsUp(t *testing.T) {
+	const previous = client.Release(release.Oldest)
 	for name, c := range map[string]struct {
 		recorded client.Release
 		alive    *registry.Alive
 		wrong    bool
 	}{
-		"0.9":              {9, &registry.Alive{}, true},
-		"0.10":             {10, &registry.Alive{}, false},
-		"just upgraded":    {9, &registry.Alive{Release: release.Current}, false},
-		"too new":          {10, &registry.Alive{Release: release.Current + 2}, true},
-		"0.9, and is off":  {9, nil, false},
-		"0.10, and is off": {10, nil, false},
+		"too old":                  {previous - 1, &registry.Alive{}, true},
+		"the previous":             {previous, &registry.Alive{}, false},
+		"just upgraded":            {previous - 1, &registry.Alive{Release: release.Current}, false},
+		"too new":                  {previous, &registry.Alive{Release: release.Current + 2}, true},
+		"too old, and is off":      {previous - 1, nil, false},
+		"the previous, and is off": {previous, nil, false},
 	} {
 		b := client.Node{Name: "b", Release: c.recorded}
-		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Release: 10}, b}, Alive: map[string]registry.Alive{"a": {}}, Options: client.ClusterOptions{TieBreaker: true}}
+		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Release: previous}, b}, Alive: map[string]registry.Alive{"a": {}}, Options: client.ClusterOptions{TieBreaker: true}}
 		s.Trust.CA = []byte("of release 0.8")
 		if c.alive != nil {
 			s.Alive["b"] = *c.alive
@@ -197,7 +199,7 @@ func TestWrongReleaseTurnsUp(t *testing.T) {
 		if avoided := observe.HostOf(b, s.Alive, observe.HostSeen{}).Unsupported; warns != c.wrong || avoided != c.wrong {
 			t.Errorf("%s: it is a condition: %v; it gets no new copies: %v", name, warns, avoided)
 		}
-		if seen := c.recorded == 10; s.BreaksTies() != seen || s.IsRotationDue() != seen {
+		if seen := c.recorded == previous; s.BreaksTies() != seen || s.IsRotationDue() != seen {
 			t.Errorf("%s: the tie-breaker is on: %v; the rotation is due: %v", name, s.BreaksTies(), s.IsRotationDue())
 		}
 	}
