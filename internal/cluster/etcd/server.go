@@ -18,6 +18,7 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.etcd.io/etcd/server/v3/embed"
+	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"gopkg.in/natefinch/lumberjack.v2"
@@ -136,6 +137,9 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	}
 	select {
 	case <-e.Server.ReadyNotify():
+		if !cfg.Joins {
+			awaitClusterVersion(ctx, e.Server)
+		}
 		if cfg.Sparing {
 			e.Server.Backend().ForceCommit() // a new member's database is still empty
 		}
@@ -151,6 +155,20 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	}
 	defer e.Close()
 	return nil, s.why(err)
+}
+
+// awaitClusterVersion waits until a new cluster has a version, because etcd refuses a joining member as incompatible until then.
+// The leader decides it at its first commit. If it misses that moment, it tries again after 4 s.
+func awaitClusterVersion(ctx context.Context, member *etcdserver.EtcdServer) {
+	for member.ClusterVersion() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-member.StoppingNotify():
+			return
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
 }
 
 // ErrRoster is that a member's first start had another list of members than etcd: one was added

@@ -42,3 +42,13 @@ func TestSparingMemberCrashes(t *testing.T) {
 		t.Error("the write is lost")
 	}
 }
+
+// A new cluster has its version when Serve returns, so a member that joins at once is not refused as incompatible.
+func TestNewClusterHasVersion(t *testing.T) {
+	t.Parallel()
+	for range 5 {
+		if member := serve(t).srv.(*Server); member.e.Server.ClusterVersion() == nil {
+			t.Fatal("the cluster has no version yet")
+		}
+	}
+}
