@@ -90,6 +90,9 @@ func (m *Manager) StartAfterShutdown(ctx context.Context, c *etcd.Client, s *reg
 		}
 		return err
 	}
+	if len(group) == 0 {
+		return c.SaveShutdown(ctx, s, next)
+	}
 	for _, v := range group {
 		v.Revision++
 		v.Asked, v.Told = v.Revision, now.Unix()
@@ -98,10 +101,11 @@ func (m *Manager) StartAfterShutdown(ctx context.Context, c *etcd.Client, s *reg
 		}
 		m.records.RecordEvent(ctx, c, v.Name, client.Event{Kind: "asked", Cause: records.CausePowerOn, Text: "start again after the shutdown of the cluster"})
 	}
-	return c.SaveShutdown(ctx, s, next)
+	return nil
 }
 
-// nextGroup returns the VMs to start now, and the record for afterwards.
+// nextGroup returns either the VMs to start now, or the next record. The record names a group as awaited before any of its VMs
+// starts, so that no server, and no daemon after a crash, can find the group started and not awaited.
 func nextGroup(s *registry.Snapshot, isUp func(vm string) bool, now time.Time) (group []client.VM, next *registry.Shutdown, due bool) {
 	r := s.Shutdown
 	if r == nil || underWay(s) {
@@ -110,6 +114,14 @@ func nextGroup(s *registry.Snapshot, isUp func(vm string) bool, now time.Time) (
 	left := waiting(s)
 	if len(left) == 0 {
 		return nil, nil, true
+	}
+	for _, e := range left {
+		if v, _ := s.VM(e.Name); slices.Contains(r.Awaited, e.Name) && !observe.IsOn(s, v) {
+			group = append(group, v)
+		}
+	}
+	if len(group) > 0 {
+		return group, nil, true
 	}
 	booting := slices.ContainsFunc(r.Awaited, func(vm string) bool { return !isUp(vm) })
 	powerIsBack := r.Starting || hasBooted(s)
@@ -121,16 +133,15 @@ func nextGroup(s *registry.Snapshot, isUp func(vm string) bool, now time.Time) (
 	first := orderOf(slices.MinFunc(left, func(a, b registry.ShutDownVM) int { return orderOf(a) - orderOf(b) }))
 	next = &registry.Shutdown{Starting: true, Since: now.UTC()}
 	for _, e := range left {
-		if orderOf(e) != first {
+		if orderOf(e) == first {
+			next.Awaited = append(next.Awaited, e.Name)
+		}
+		// A VM that lost power before it had shut down restarts by itself. The others leave the list when they are started.
+		if v, _ := s.VM(e.Name); orderOf(e) != first || !observe.IsOn(s, v) {
 			next.VMs = append(next.VMs, e)
-			continue
 		}
-		if v, _ := s.VM(e.Name); !observe.IsOn(s, v) { // a VM that lost power before it had shut down restarts by itself
-			group = append(group, v)
-		}
-		next.Awaited = append(next.Awaited, e.Name)
 	}
-	return group, next, true
+	return nil, next, true
 }
 
 // waiting returns the VMs of the record that no operator has started, stopped or replaced since.

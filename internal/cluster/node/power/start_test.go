@@ -26,21 +26,30 @@ func shutDownCluster() *registry.Snapshot {
 	return s
 }
 
+// settle makes the writes that are due and returns the VMs that they start. It decides again after each single write, as another
+// server may.
+func settle(s *registry.Snapshot, up bool, now time.Time) (started []string) {
+	for {
+		switch group, next, due := nextGroup(s, func(string) bool { return up }, now); {
+		case !due:
+			return started
+		case len(group) == 0:
+			s.Shutdown = next
+		default:
+			started = append(started, group[0].Name)
+			s.VMs[slices.IndexFunc(s.VMs, func(v client.VM) bool { return v.Name == group[0].Name })].Asked++
+		}
+	}
+}
+
 // VMs start only after a server has booted, in their order, and each group waits for the one before it.
 func TestStartInOrder(t *testing.T) {
 	s, now, up := shutDownCluster(), time.Now(), false
 	expect := func(when string, want ...string) {
 		t.Helper()
-		group, next, due := nextGroup(s, func(string) bool { return up }, now)
-		var got []string
-		for _, v := range group {
-			got = append(got, v.Name)
-		}
+		got := settle(s, up, now)
 		if slices.Sort(got); !slices.Equal(got, want) {
 			t.Fatalf("%s: %v start, want %v", when, got, want)
-		}
-		if due {
-			s.Shutdown = next
 		}
 	}
 	expect("on battery")
@@ -68,7 +77,7 @@ func TestOperatorOverrulesStart(t *testing.T) {
 			v.Asked++
 		}
 	}
-	if group, _, _ := nextGroup(s, func(string) bool { return true }, time.Now()); len(group) != 1 || group[0].Name != "shop" {
+	if group := settle(s, true, time.Now()); !slices.Equal(group, []string{"shop"}) {
 		t.Errorf("these start: %+v", group)
 	}
 }
