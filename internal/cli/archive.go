@@ -116,12 +116,12 @@ func listArchivesCommand() *cobra.Command {
 }
 
 func removeArchiveCommand() *cobra.Command {
-	loss := gate{otherwise: "try again when the archive can be read"}
+	loss := gate{otherwise: "try again when the archive can be reached"}
 	c := asking("remove NAME", "Make the cluster forget an archive; its content stays", 1, 1, "the name of an archive",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			return loss.ifAsked(ctx, c, func(ctx context.Context) error { return a.client().RemoveArchive(ctx, list[0]) })
 		})
-	loss.add(c, "forget a key that was never confirmed, even if the archive can't be read")
+	loss.add(c, "discard history that was not uploaded yet, and forget an unconfirmed key even if the archive can't be read")
 	c.Example = "  tandem archive remove offsite"
 	return c
 }

@@ -19,7 +19,7 @@ import (
 // Pruning says what to delete.
 type Pruning struct {
 	Retention
-	// Of returns the retention of the VM that wrote a base. If it is set, the branch of another author keeps that too.
+	// Of returns the retention of the VM that wrote a base. If it is set, each branch keeps that too, except the pruner's own.
 	Of     func(*Base) Retention
 	Drop   string // the Text of a branch of which nothing stays
 	DryRun bool
@@ -32,6 +32,8 @@ type Pruned struct {
 	Packs    int   `json:"packs"`
 	Bytes    int64 `json:"bytes"`
 	Kept     int   `json:"kept_bases"`
+
+	Retention Retention `json:"-"` // the longest periods that held for a branch
 }
 
 // ErrNoBranch is the error for a Drop that names nothing.
@@ -45,6 +47,7 @@ type pruner struct {
 	tree *tree
 	log  []Segment
 
+	longest  Retention // of any branch
 	verdicts map[BaseName]error
 	failure  error          // of the bucket
 	damage   error          // of a base that stays
@@ -54,7 +57,7 @@ type pruner struct {
 // Prune deletes what is not to be kept. It can be interrupted at any point, and can run beside writers. If a base that stays is
 // damaged, it prunes all the same, and then returns that damage. A history without a base stays as it is.
 func (h *History) Prune(ctx context.Context, what Pruning, now time.Time) (done Pruned, err error) {
-	p := &pruner{Pruning: what, verdicts: map[BaseName]error{}}
+	p := &pruner{Pruning: what, longest: what.Retention, verdicts: map[BaseName]error{}}
 	p.retained = retained{bases: map[BaseName]bool{}, logFrom: map[Run]history.Millis{}, intact: func(b BaseName) bool { return p.mark(ctx, b) }}
 	if p.now, err = h.CheckClock(ctx, now); err != nil {
 		return done, err
@@ -115,15 +118,28 @@ func (p *pruner) retain(ctx context.Context) {
 	}
 }
 
+// retentionOf lengthens the retention to that of a branch's VM. The newest base has the VM's present periods. It may be forged, so
+// the newest settled base counts as well.
 func (p *pruner) retentionOf(ctx context.Context, branch Branch, bases []BaseName) Retention {
-	for i := len(bases) - 1; i >= 0 && p.Of != nil && branch != p.own.Branch && p.failure == nil; i-- {
+	r := p.Retention
+	if p.Of != nil && (branch != p.own.Branch || p.own.Branch == 0) {
+		bases = sortedBy(bases, func(b BaseName) history.Millis { return b.uploaded })
+		settled := slices.DeleteFunc(slices.Clone(bases), func(b BaseName) bool { return b.uploaded > p.ago(p.Keep) })
+		r = r.atLeast(p.newestRetention(ctx, bases)).atLeast(p.newestRetention(ctx, settled))
+	}
+	p.longest = p.longest.atLeast(r)
+	return r
+}
+
+// newestRetention returns the retention in the last of some bases that can be read.
+func (p *pruner) newestRetention(ctx context.Context, bases []BaseName) Retention {
+	for i := len(bases) - 1; i >= 0 && p.failure == nil; i-- {
 		b, err := p.Base(ctx, bases[i])
 		if p.notice(err); err == nil {
-			theirs := p.Of(b)
-			return Retention{max(p.Keep, theirs.Keep), max(p.Daily, theirs.Daily)}
+			return p.Of(b)
 		}
 	}
-	return p.Retention
+	return Retention{}
 }
 
 func (p *pruner) notice(err error) {
@@ -203,11 +219,12 @@ func (p *pruner) unneeded() (steps [][]string, done Pruned) {
 		}
 	}
 	for _, n := range p.tree.rewinds {
-		if n.uploaded < min(p.horizon, p.ago(p.Daily)) {
+		if n.uploaded < min(p.horizon, p.ago(max(p.longest.Keep, p.longest.Daily))) {
 			notes = append(notes, n.name)
 		}
 	}
 	done.Bases, done.Segments, done.Packs, done.Kept = len(bases), len(segments), len(packs), len(p.bases)
+	done.Retention = p.longest
 	return [][]string{bases, segments, packs, notes}, done
 }
 

@@ -214,6 +214,32 @@ func TestRetentionOfBranches(t *testing.T) {
 	}
 }
 
+// A pruner outside the cluster keeps the periods of each VM, also on the branch of release 0.5.0. Shorter periods in a recent base,
+// which may be forged, do not count yet.
+func TestPruningKeepsPeriodsOfVM(t *testing.T) {
+	for _, branch := range []Branch{0, 1} {
+		w := newWorld(t, 0)
+		g := w.newGuest(branch)
+		facts := g.hours(5)
+		forgedFrom := w.now + 1
+		g.hours(1)
+		what := Pruning{Retention: Retention{Keep: 90 * time.Minute}, Of: func(b *Base) Retention {
+			if b.Time >= forgedFrom {
+				return Retention{Keep: time.Second}
+			}
+			return Retention{Keep: 90 * 24 * time.Hour}
+		}}
+		done, err := w.prune(what)
+		if w.must(cmp.Or(err, w.restore(facts[0]))); done.Bases > 0 || done.Retention.Keep != 90*24*time.Hour {
+			t.Errorf("branch %d: %+v", branch, done)
+		}
+		what.Of = nil
+		if done, err = w.prune(what); err != nil || done.Bases == 0 {
+			t.Errorf("branch %d, without the VM's periods: %+v, %v", branch, done, err)
+		}
+	}
+}
+
 // A base that can't be examined ends a listing, instead of being left out.
 func TestUnreadableEntry(t *testing.T) {
 	r := newRig(t)

@@ -31,6 +31,10 @@ type Retention struct {
 	Daily time.Duration
 }
 
+func (r Retention) atLeast(other Retention) Retention {
+	return Retention{max(r.Keep, other.Keep), max(r.Daily, other.Daily)}
+}
+
 // retained decides which bases and which log stay.
 type retained struct {
 	now    history.Millis

@@ -101,7 +101,7 @@ func TestArchiveTrial(t *testing.T) {
 		c.Fatalf("the new cluster has %d of %d commits", has, len(k.acked))
 	}
 	lab.Report(t, "A new cluster had %d of %d acknowledged commits, and lacked the last %s.", has, len(k.acked), lab.Spell(k.acked[len(k.acked)-1].Sub(k.acked[min(has, len(k.acked))-1])))
-	c.Ask("a", "stop", "db")
+	c.Ask("a", "stop", "db", "--yes")
 	list := c.Timeline("a", "db").Stretches
 	if list[0].Until.Before(until) || s3.deletes.Load() > 0 {
 		c.Fatalf("the history up to %v has a gap, or there were %d attempts to delete: %+v", until, s3.deletes.Load(), list)
@@ -166,7 +166,7 @@ func TestArchiveFollowsChanges(t *testing.T) {
 	after("moved its disk", func() { c.Ask("a", "disk", "move", "db", "1", "replicated"); con.Succeeds(fill + " seek=10") })
 	after("restarted its daemon", func() { c.RestartDaemon(host()); con = c.Console("w", "db") })
 	after("got a backup", func() { c.Ask("a", "ft", "enable", "db"); c.Protected("db") })
-	after("was reset", func() { c.Ask("a", "reset", "db"); con.Expect(lab.Ready) })
+	after("was reset", func() { c.Ask("a", "reset", "db", "--yes"); con.Expect(lab.Ready) })
 	sum := "dd if=/dev/vdb bs=1M iflag=direct 2>/dev/null | md5sum | tr -dc 0-9 | cut -c-9"
 	want := c.Count("a", "db", sum)
 	after("detached", func() { c.Ask("a", "disk", "detach", "db", "1", "--yes") })
@@ -199,7 +199,7 @@ func TestArchiveFollowsChanges(t *testing.T) {
 	c.Until("a new base", 5*time.Minute, func() bool { a := c.VM("a", "db").Archive; return a.VerifyError != "" && a.Base.After(a.Verified) })
 	c.Ask("a", "archive", "verify", "db")
 	time.Sleep(time.Second)
-	if out, diag, code := lab.Tandem(t, "archive", "prune", vault, "--key-file", key, "--keep", "1s", "--daily", "0"); code != 0 || strings.Contains(out, "deleted 0") {
+	if out, diag, code := lab.Tandem(t, "archive", "prune", vault, "--key-file", key, "--keep", "1s", "--daily", "0", "--override-periods", "--yes"); code != 0 || strings.Contains(out, "deleted 0") {
 		t.Errorf("pruning: exit code %d: %s%s", code, out, diag)
 	}
 	c.Ask("a", "archive", "verify", "db")

@@ -303,7 +303,7 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 	if !r.Confirmed && seal.IsSealed(r.Key) && ct.records.Settings().Witness { // A witness can't check whether the archive has a history.
 		return struct{}{}, errSealed
 	}
-	var lost []string
+	lost := lossOfSpools(s, r)
 	if !r.Confirmed {
 		switch held, err := ct.VMs(ctx, name, nil); {
 		case err != nil:
@@ -317,6 +317,19 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 		return struct{}{}, err
 	}
 	return struct{}{}, c.SaveArchive(ctx, s, name, nil)
+}
+
+// lossOfSpools names the log that servers have yet to upload to an archive. They discard it when the archive is removed.
+func lossOfSpools(s *registry.Snapshot, r registry.Archive) (lost []string) {
+	for _, h := range s.Nodes {
+		reports := s.Alive[h.Name].Archived
+		for _, vm := range slices.Sorted(maps.Keys(reports)) {
+			if left := reports[vm]; left.Archive == r.ID && !left.Waiting.IsZero() {
+				lost = append(lost, fmt.Sprintf("%s would discard the history of %s that it has not uploaded yet", h.Name, vm))
+			}
+		}
+	}
+	return lost
 }
 
 // VMs lists the VMs of which an archive has a history.

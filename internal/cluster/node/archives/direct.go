@@ -49,6 +49,14 @@ func OpenDirect(ctx context.Context, q client.ArchiveRequest) (*Direct, error) {
 // VMs lists the VMs of which the archive has a history.
 func (d *Direct) VMs(ctx context.Context) ([]string, error) { return vmsOf(ctx, d.Archive) }
 
+// Prune deletes old history of a VM. It keeps the VM's own periods too, unless they are to be overridden.
+func (d *Direct) Prune(ctx context.Context, vm string, what archive.Pruning, override bool) (archive.Pruned, error) {
+	if !override {
+		what.Of = retentionOf
+	}
+	return d.Of(vm).Prune(ctx, what, time.Now())
+}
+
 func (d *Direct) source(vm string, in client.Moment) source {
 	return source{History: d.Of(vm).On(in.Branch), vm: vm, archive: d.name, branch: in.Branch}
 }
