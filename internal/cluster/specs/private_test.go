@@ -42,7 +42,7 @@ func TestPrivateAddresses(t *testing.T) {
 	if MakeSecond(&clone, "db", nil); settle(&clone) == address || len(LostRoute(clone, db.Spec)) > 0 {
 		t.Errorf("the clone has %q", clone.Spec.Networks())
 	}
-	if UnplugRoute(&imported); settle(&imported) != address {
+	if settle(&imported) != address {
 		t.Errorf("the import has %q", imported.Spec.Networks())
 	}
 	rewound := withCards("old", SecondCards(db, nil, true)...)

@@ -125,17 +125,6 @@ func setTap(v *client.VM, name string) {
 	}
 }
 
-// UnplugRoute connects a VM's routed card to nothing. The card keeps its place and its MAC address, which the guest may know.
-func UnplugRoute(v *client.VM) {
-	list := slices.Clone(v.Spec.Networks())
-	for i, c := range CardsOf(*v) {
-		if c.Kind() == nic.KindRouted {
-			list[i] = c.On(nic.None{}).String()
-			v.Spec.SetNetworks(list)
-		}
-	}
-}
-
 // LostRoute returns a warning if v was made from a VM with a routed card, whose Spec is first, and has a disconnected card instead.
 func LostRoute(v client.VM, first client.Spec) (warnings []string) {
 	card, had := vmspec.Route(first)
@@ -146,6 +135,6 @@ func LostRoute(v client.VM, first client.Spec) (warnings []string) {
 	if card.Private {
 		instead = route.Private
 	}
-	return []string{fmt.Sprintf("%s does not take the routed address %v, so its card has no cable: while it is off, connect it with tandem set %[1]s --network route:%[3]s",
+	return []string{fmt.Sprintf("%s does not take the routed address %v, so its card has no cable: tandem set %[1]s --network route:%[3]s connects it while it is off, so a guest that runs must boot again",
 		v.Name, card.Addresses[0], instead)}
 }

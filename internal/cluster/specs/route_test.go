@@ -44,16 +44,15 @@ func TestCheckRoute(t *testing.T) {
 func TestCopiesLoseTheRoute(t *testing.T) {
 	for _, cards := range [][]string{{"route:10.0.0.50"}, {"switch:/run/s", "route:10.0.0.50,mtu=1400,model=e1000e"}} {
 		first := withCards("db", cards...)
-		clone, imported, rewound := withCards("web", cards...), withCards("db", cards...), withCards("old", SecondCards(first, nil, true)...)
+		clone, rewound := withCards("web", cards...), withCards("old", SecondCards(first, nil, true)...)
 		MakeSecond(&clone, "db", nil)
-		UnplugRoute(&imported)
-		for _, v := range []client.VM{clone, imported, rewound} {
+		for _, v := range []client.VM{clone, rewound} {
 			if _, routed := vmspec.Route(v.Spec); routed || len(CardsOf(v)) != len(cards) || len(LostRoute(v, first.Spec)) != 1 {
 				t.Errorf("%s has %q, and warns %q", v.Name, v.Spec.Networks(), LostRoute(v, first.Spec))
 			}
 		}
-		if last := len(cards) - 1; CardsOf(imported)[last].MAC != CardsOf(first)[last].MAC {
-			t.Errorf("the import has changed the MAC address: %q", imported.Spec.Networks())
+		if last := len(cards) - 1; CardsOf(rewound)[last].MAC != CardsOf(first)[last].MAC {
+			t.Errorf("the rewind has changed the MAC address: %q", rewound.Spec.Networks())
 		}
 	}
 }

@@ -300,15 +300,14 @@ func TestAddressCommands(t *testing.T) {
 	says(p.Lab, "cluster restore a")
 
 	p.Discard("a", "db")
-	says(p.Lab, "snapshot import "+p.Path("db.snapshot"), unplugged)
-	says(p.Lab, "set db --network route:"+failover4)
+	says(p.Lab, "snapshot import "+p.Path("db.snapshot"), "route:"+failover4)
 	says(p.Lab, "address list", "none")
 	if out, err := p.InWorld(lab.Binary(t), "start", "db", "--wait-port", "6379", "--run", p.Path("a", "run")).CombinedOutput(); err != nil {
 		p.Fatalf("tandem start --wait-port: %v: %s", err, out)
 	}
 }
 
-// The past of a routed VM can be examined without its address, and a rewind in place keeps that.
+// The past of a routed VM can be examined without its address, and a rewind in place or a restore keeps that.
 func TestArchiveOfRoutedVM(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -335,6 +334,14 @@ func TestArchiveOfRoutedVM(t *testing.T) {
 	l.Protected("db")
 	if got := lab.Must(l.DatabaseAt(lab.LANGuest + ":6379").Ask("EXISTS then later")); got != ":1" {
 		t.Errorf("after the rewind, the VM has %s keys", got)
+	}
+
+	l.Archived("a", "db", time.Now())
+	l.Discard("a", "db")
+	says(l, "rewind db --to latest --as db --yes") // the request that tandem archive restore makes
+	l.Protected("db")
+	if got := lab.Must(l.DatabaseAt(lab.LANGuest + ":6379").Ask("EXISTS then later")); got != ":1" {
+		t.Errorf("after the restore, the VM has %s keys", got)
 	}
 }
 

@@ -99,8 +99,6 @@ func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q clien
 		dropped = specs.MakeSecond(&p.vm, h.VM, q.Networks)
 	} else if len(q.Networks) > 0 {
 		spec.SetNetworks(q.Networks)
-	} else {
-		specs.UnplugRoute(&p.vm) // the original may still run in another cluster
 	}
 	dropped = append(dropped, specs.LostRoute(p.vm, d.Spec)...)
 	if done.VM != h.VM && len(q.Networks) == 0 {
