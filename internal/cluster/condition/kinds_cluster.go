@@ -52,8 +52,8 @@ var (
 // A credential expires, or a notification target or a fence device needs attention.
 var (
 	CAExpiring = clusterKinds.declare("ca-expiring", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
-		Means:  "The cluster's CA expires within 180 days. After that, the machines refuse each other.",
-		Remedy: "Run tandem cluster certificates rotate. The VMs keep running.",
+		Means:  "The cluster's CA expires within 180 days. The cluster replaces it in the last 90 days, and clients of the API then need the new ca.pem.",
+		Remedy: "To choose the time yourself, run tandem cluster certificates rotate. The VMs keep running. Then give the new ca.pem to the clients of the API.",
 		Guide:  "run/maintenance.md#a-certificate-or-a-token-expires", Commands: []string{seeExpiry, "tandem cluster certificates rotate  # while all machines are up"}})
 	CertificateExpiring = clusterKinds.declare("certificate-expiring", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
 		Means:    "A machine has failed to renew its certificate, and only a quarter of the certificate's life is left.",

@@ -10,6 +10,7 @@ import (
 	"tandem/client"
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
 )
 
 const (
@@ -31,7 +32,8 @@ func (sv Survey) caRule() []condition.Finding {
 	if err != nil || len(cas) == 0 || cas[0].NotAfter.Sub(sv.now) > caNotice {
 		return nil
 	}
-	return []condition.Finding{{Kind: condition.CAExpiring, Summary: "the cluster's CA expires on " + date(cas[0].NotAfter)}}
+	return []condition.Finding{{Kind: condition.CAExpiring, Summary: "the cluster's CA expires on " + date(cas[0].NotAfter),
+		Evidence: "from " + date(cas[0].NotAfter.Add(-registry.CAReplacement)) + " on, the cluster replaces it as soon as all machines are up"}}
 }
 
 // certificateRule finds the machines whose renewal is long overdue. A machine that is down can't renew, and catches up when it

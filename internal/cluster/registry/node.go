@@ -24,6 +24,9 @@ type Trust struct {
 	NextSealKey seal.PublicKey `json:"next_seal_key,omitempty"`
 }
 
+// CAReplacement is how long before its end the cluster replaces its CA by itself.
+const CAReplacement = 90 * 24 * time.Hour
+
 // SealsSecrets reports whether the cluster encrypts its secrets, or has begun to.
 func (t Trust) SealsSecrets() bool { return t.SealKey != "" || t.NextSealKey != "" }
 

@@ -13,7 +13,8 @@ import (
 	"tandem/test/lab"
 )
 
-// As a daemon's clock nears the end of a token and then of the CA, its status warns. The runbook's remedy ends each warning.
+// As a daemon's clock nears the end of a token and then of the CA, its status warns. A new token ends the first warning, and the cluster
+// replaces its CA by itself.
 func TestExpiryWarnings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -30,6 +31,6 @@ func TestExpiryWarnings(t *testing.T) {
 
 	l.StepClock("a", (3650-179)*day)
 	l.AwaitWarning("a", condition.CAExpiring, true)
-	l.Ask("a", "cluster", "certificates", "rotate")
+	l.StepClock("a", 100*day)
 	l.AwaitWarning("a", condition.CAExpiring, false)
 }
