@@ -39,7 +39,7 @@ func lacksAgent(c vmspec.ServiceCheck, o Outcome) bool {
 // note records an outcome. Silence of the guest agent forms a streak of its own, because it suggests that the whole guest hangs.
 func (s *checkSeries) note(c vmspec.ServiceCheck, o Outcome, now time.Time) {
 	failed, agentWasSilent := len(o.Answering) == 0 && !o.Impossible, lacksAgent(c, s.last)
-	s.boot.streak.note(failed && lacksAgent(c, o) == agentWasSilent, now)
+	s.boot.streak.note(failed && !o.Lasting && lacksAgent(c, o) == agentWasSilent, now)
 	s.running, s.last = false, o
 	switch {
 	case o.Impossible:

@@ -93,6 +93,7 @@ type Outcome struct {
 	Answering       []registry.Station // in the question's order
 	Impossible      bool               // this host has no way to ask
 	Refused, Routed bool               // as in registry.Finding
+	Lasting         bool               // a check fails for a reason that a reboot does not end
 	Detail          string             // why a check has failed, or is impossible
 }
 

@@ -50,6 +50,9 @@ type Failure string
 
 func (f Failure) Error() string { return string(f) }
 
+// ErrCertificate marks the Failure of a service whose certificate no client accepts. No reboot helps that.
+var ErrCertificate = errors.New("its certificate")
+
 // ErrSilent says that nothing has answered in time.
 var ErrSilent = errors.New("nothing answers")
 
@@ -135,8 +138,8 @@ func expect(r io.Reader, text string) error {
 // askHTTP makes one request on a connection. It uses no http.Client, which could follow a redirect or a proxy.
 func askHTTP(conn net.Conn, c vmspec.ServiceCheck) error {
 	if c.Protocol == vmspec.HTTPS {
-		// The question is whether the service works. Its certificate is for the clients' name, and often from a private CA.
-		conn = tls.Client(conn, &tls.Config{ServerName: c.Host, InsecureSkipVerify: true})
+		// The certificate is for the clients' name, and often from a private CA. Only its dates mean the same to every client.
+		conn = tls.Client(conn, &tls.Config{ServerName: c.Host, InsecureSkipVerify: true, VerifyConnection: checkDates})
 	}
 	target, err := url.ParseRequestURI(c.Path)
 	if err != nil {
@@ -161,6 +164,16 @@ func askHTTP(conn net.Conn, c vmspec.ServiceCheck) error {
 		return Failure(fmt.Sprintf("the status is %d", resp.StatusCode))
 	}
 	return expect(resp.Body, c.Expect)
+}
+
+func checkDates(s tls.ConnectionState) error {
+	switch leaf, now := s.PeerCertificates[0], time.Now(); {
+	case now.After(leaf.NotAfter):
+		return fmt.Errorf("%w %w", ErrCertificate, Failure("expired on "+leaf.NotAfter.UTC().Format(time.DateOnly)))
+	case now.Before(leaf.NotBefore):
+		return fmt.Errorf("%w %w", ErrCertificate, Failure("is not valid before "+leaf.NotBefore.UTC().Format(time.DateOnly)))
+	}
+	return nil
 }
 
 // askDNS asks for a name's IPv4 addresses, or for its IPv6 addresses if the check expects one.

@@ -4,7 +4,10 @@ package servicecheck
 
 import (
 	"context"
+	"crypto/ed25519"
 	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"net"
 	"net/http"
@@ -98,6 +101,26 @@ func TestHTTP(t *testing.T) {
 			if got := verdict(t, protocol+check, server.Listener.Addr()); got != want {
 				t.Errorf("%s%s: %s", protocol, check, got)
 			}
+		}
+		server.Close()
+	}
+}
+
+// HTTPS fails with a certificate that no client would accept today, whoever has issued it.
+func TestCertificateDates(t *testing.T) {
+	year := func(n int) time.Time { return time.Date(n, time.March, 1, 0, 0, 0, 0, time.UTC) }
+	for want, years := range map[string][2]int{"passes": {2000, 2200}, "its certificate expired on 2001-03-01": {2000, 2001}, "its certificate is not valid before 2199-03-01": {2199, 2200}} {
+		public, key, _ := ed25519.GenerateKey(nil)
+		template := &x509.Certificate{NotBefore: year(years[0]), NotAfter: year(years[1])}
+		der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		server.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
+		server.StartTLS()
+		if got := verdict(t, "https", server.Listener.Addr()); got != want {
+			t.Errorf("valid in %v: %s", years, got)
 		}
 		server.Close()
 	}

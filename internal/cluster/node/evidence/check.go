@@ -48,7 +48,7 @@ func (l *realLAN) check(ctx context.Context, q probe.Question) (o probe.Outcome)
 	}
 	o.Detail = probe.OneLine(err.Error())
 	_, o.Refused = errors.AsType[servicecheck.Failure](err)
-	o.Impossible = isObstacle(err)
+	o.Impossible, o.Lasting = isObstacle(err), errors.Is(err, servicecheck.ErrCertificate)
 	return o
 }
 
