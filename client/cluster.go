@@ -272,7 +272,8 @@ func (c *Client) OnlyCopies(ctx context.Context, host string) (list []OnlyCopy, 
 type TokenRequest struct {
 	Name    string `json:"name,omitempty"` // a human-readable name; the default is the name of the role
 	Role    Role   `json:"role" jsonschema:"enum=view,enum=operate,enum=admin"`
-	Seconds int64  `json:"expires_in_seconds,omitempty"` // 0: never
+	Seconds int64  `json:"expires_in_seconds,omitempty"` // 0: 90 days
+	Lasting bool   `json:"never_expires,omitempty"`      // It is valid until it is revoked.
 
 	// Forbids an operator to open consoles and screens, record VMs, attach disks from stores, move disks to stores and change the
 	// boot order.

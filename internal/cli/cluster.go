@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -92,18 +91,6 @@ func (a *asks) explain(ctx context.Context, err error) error {
 // after is the pause between two looks.
 func after() <-chan time.Time { return time.After(100 * time.Millisecond) }
 
-// tokenOf reads a token from an argument, or from standard input.
-func tokenOf(s string) (string, error) {
-	if s != "-" {
-		return s, nil
-	}
-	line, err := bufio.NewReader(io.LimitReader(os.Stdin, 1<<16)).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return "", err
-	}
-	return strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")), nil
-}
-
 func clusterCommand() *cobra.Command {
 	c := &cobra.Command{Use: "cluster", Short: "Create and manage a cluster of hosts"}
 	group(c)
@@ -152,12 +139,12 @@ func clusterInit() *cobra.Command {
 
 func clusterJoin() *cobra.Command {
 	var q client.JoinRequest
-	c := asking("join TOKEN", "Join this host to a cluster; - reads the token from standard input", 1, 1, "a token",
+	c := asking("join", "Join this host to a cluster", 0, 1, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
 			if q.Address == "" {
 				return usageError{errors.New("--address is missing: give an IP address of this host that the other hosts can reach")}
 			}
-			if q.Token, err = tokenOf(list[0]); err != nil {
+			if q.Token, err = joinToken(c, append(list, fromInput)[0]); err != nil {
 				return err
 			}
 			if err := a.startMemberService(ctx, c.ErrOrStderr(), q.Witness); err != nil {
@@ -165,9 +152,20 @@ func clusterJoin() *cobra.Command {
 			}
 			return a.client().Join(ctx, q)
 		})
+	c.Long = "The command asks for the token that tandem cluster init or tandem cluster token has printed, or reads it from\n" +
+		"standard input. It also takes the token as an argument, but other users can read that in the list of processes."
 	c.Flags().BoolVar(&q.Witness, "witness", false, "join as a witness, which counts toward the quorum but runs no VMs")
 	addMember(c.Flags(), &q.Name, &q.Address, &q.Port, &q.Domain, &q.Labels)
 	return c
+}
+
+// joinToken returns the token that was given, or asks for it.
+func joinToken(c *cobra.Command, given string) (string, error) {
+	token, err := secretOf(c, given, "Join token")
+	if err == nil && token == "" {
+		err = usageError{errors.New("the join token is missing: run tandem cluster token on a host of the cluster, and give its output on standard input")}
+	}
+	return strings.TrimSpace(token), err
 }
 
 func clusterEvacuate() *cobra.Command {

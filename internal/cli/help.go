@@ -34,9 +34,9 @@ var examples = map[string]string{
 	"tandem completion": "  tandem completion bash > /etc/bash_completion.d/tandem\n  tandem completion zsh > \"${fpath[1]}/_tandem\"",
 	"tandem version":    "  tandem version\n  tandem version --format json",
 
-	"tandem cluster":       "  tandem cluster init --address 10.0.0.1 --name a\n  tandem cluster join TOKEN --address 10.0.0.2 --name b",
+	"tandem cluster":       "  tandem cluster init --address 10.0.0.1 --name a\n  tandem cluster join --address 10.0.0.2 --name b",
 	"tandem cluster init":  "  tandem cluster init --address 10.0.0.1 --name a",
-	"tandem cluster join":  "  tandem cluster join TOKEN --address 10.0.0.2 --name b\n  tandem cluster join - --address 10.0.0.2 < token",
+	"tandem cluster join":  "  tandem cluster join --address 10.0.0.2 --name b\n  tandem cluster join --address 10.0.0.2 < token",
 	"tandem cluster token": "  tandem cluster token",
 	"tandem cluster token create": "  tandem cluster token create --role operate --name alice --expires 720h\n" +
 		"  tandem cluster token create --role admin --name plant --vm 'plant-*' --image debian",

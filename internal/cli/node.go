@@ -108,23 +108,26 @@ func witnessCommand() *cobra.Command {
 		Long: "A witness is an etcd member that runs no VMs. Its vote lets a cluster of two hosts keep its quorum\n" +
 			"when one host fails, without the risk of split brain. It needs a join token only for its first\n" +
 			"start. Any small machine will do, as long as it fails independently of the two hosts.",
-		Example: "  tandem witness --token tandem1.… --name w1 --address 10.0.0.9",
+		Example: "  tandem witness --token - --name w1 --address 10.0.0.9",
 		Args:    args(0, 0, "no arguments"),
-		RunE: func(c *cobra.Command, _ []string) error {
+		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if token == "" {
 				return runNode(c.Context(), opt)
+			}
+			if join.Token, err = joinToken(c, token); err != nil {
+				return err
 			}
 			ctx, stop := context.WithCancel(c.Context())
 			defer stop()
 			joined := make(chan error, 1)
 			go func() {
-				err := joinWitness(ctx, opt.Run, token, join)
+				err := joinWitness(ctx, opt.Run, join)
 				if err != nil {
 					stop()
 				}
 				joined <- err
 			}()
-			err := runNode(ctx, opt)
+			err = runNode(ctx, opt)
 			select {
 			case j := <-joined:
 				return errors.Join(j, err)
@@ -137,7 +140,7 @@ func witnessCommand() *cobra.Command {
 	f.StringVar(&opt.State, "state", stateFolder, "directory for certificates and etcd data")
 	f.StringVar(&opt.Run, "run", runFolder, "directory for the Unix socket")
 	f.StringVar(&opt.Metrics, "metrics", "", "HOST:PORT on which to publish Prometheus metrics without authentication; default: none")
-	f.StringVar(&token, "token", "", "join token, for the first start; - reads it from standard input")
+	f.StringVar(&token, "token", "", "join token, for the first start; - asks for it or reads it from standard input, which hides it from other users")
 	addMember(f, &join.Name, &join.Address, &join.Port, &join.Domain, &join.Labels)
 	addSecondAddress(f, &opt)
 	return c
@@ -155,10 +158,7 @@ func addSecondAddress(f *pflag.FlagSet, opt *local.Options) {
 }
 
 // joinWitness joins, unless this host is a member already.
-func joinWitness(ctx context.Context, run, token string, join client.JoinRequest) (err error) {
-	if join.Token, err = tokenOf(token); err != nil {
-		return err
-	}
+func joinWitness(ctx context.Context, run string, join client.JoinRequest) error {
 	daemon := client.NewClient(run)
 	for {
 		i, err := daemon.Info(ctx)

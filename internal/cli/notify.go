@@ -59,6 +59,12 @@ func notifyAdd() *cobra.Command {
 					return err
 				}
 			}
+			if t.Webhook, err = secretOf(c, t.Webhook, "URL of the webhook"); err != nil {
+				return err
+			}
+			if t.Heartbeat, err = secretOf(c, t.Heartbeat, "URL of the heartbeat"); err != nil {
+				return err
+			}
 			if format != "" {
 				if t.Webhook == "" {
 					return usageError{errors.New("--webhook-format is only for a webhook: give --webhook too")}
@@ -71,11 +77,11 @@ func notifyAdd() *cobra.Command {
 			}
 			return a.client().SetNotificationTarget(keepingUnset(ctx, c, targetFields), t)
 		})
-	c.Example = "  tandem notify add ops --mail ops@example.org --smtp mail.example.org\n  tandem notify add chat --webhook https://chat.example.org/hooks/abc\n" +
-		"  tandem notify add phone --webhook https://ntfy.example.org/tandem --webhook-format ntfy --remind 4h\n" +
-		"  tandem notify add outside --heartbeat https://checks.example.org/ping/abc"
+	c.Example = "  tandem notify add ops --mail ops@example.org --smtp mail.example.org\n  tandem notify add chat --webhook -\n" +
+		"  tandem notify add phone --webhook - --webhook-format ntfy --remind 4h <url.txt\n" +
+		"  tandem notify add outside --heartbeat -"
 	f := c.Flags()
-	f.StringVar(&t.Webhook, "webhook", "", "URL to which each message is posted")
+	f.StringVar(&t.Webhook, "webhook", "", "URL to which each message is posted; - asks for it or reads it from standard input, which hides it from other users")
 	f.StringVar(&format, "webhook-format", "", "json, slack, teams, discord or ntfy; default: that of the service in the URL, or else json")
 	f.StringArrayVar(&t.To, "mail", nil, "address of a recipient; repeat it for several")
 	f.StringVar(&t.SMTP, "smtp", "", "mail server: HOST[:PORT], smtp://USER@HOST[:PORT] with STARTTLS, or smtps://[USER@]HOST[:PORT]")
@@ -83,7 +89,7 @@ func notifyAdd() *cobra.Command {
 	f.StringVar(&passwordFile, "password-file", "", "file with the password for the mail server; - reads it from standard input")
 	f.DurationVar(&remind, "remind", 0, "repeat the open problems after this time without a message; default: never")
 	f.BoolVar(&t.MonthlyReport, "monthly-report", false, "also send the availability of the VMs after each month, beginning with the last one")
-	f.StringVar(&t.Heartbeat, "heartbeat", "", "URL that each machine requests while the cluster works, such as that of Healthchecks.io or Uptime Kuma")
+	f.StringVar(&t.Heartbeat, "heartbeat", "", "URL that each machine requests while the cluster works, such as that of Healthchecks.io or Uptime Kuma; - as for --webhook")
 	f.DurationVar(&every, "every", 0, "period of the heartbeat; default: 1m")
 	return c
 }

@@ -50,13 +50,23 @@ func secretCommand() *cobra.Command {
 	return c
 }
 
+// fromInput stands for a secret that comes from standard input, because all users can read a command's arguments.
+const fromInput = "-"
+
+// secretOf returns the value of a flag or an argument, or reads it if that is fromInput.
+func secretOf(c *cobra.Command, given, name string) (string, error) {
+	if given != fromInput {
+		return given, nil
+	}
+	return readNamedSecret(c, name)
+}
+
 // readSecret asks for a password at a terminal, and otherwise reads it from standard input.
-func readSecret(c *cobra.Command) (string, error) {
+func readSecret(c *cobra.Command) (string, error) { return readNamedSecret(c, "Secret") }
+
+func readNamedSecret(c *cobra.Command, name string) (string, error) {
 	if f, ok := c.InOrStdin().(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		fmt.Fprint(c.ErrOrStderr(), "Secret: ")
-		typed, err := term.ReadPassword(int(f.Fd()))
-		fmt.Fprintln(c.ErrOrStderr())
-		return string(typed), err
+		return askPassword(c.Context(), f, c.ErrOrStderr(), name+": "), c.Context().Err()
 	}
 	b, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 8<<10)) // the daemon refuses what is too long
 	if err != nil {

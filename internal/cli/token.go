@@ -104,14 +104,17 @@ func tokenCreate() *cobra.Command {
 		"With --vm the token sees and changes only the VMs whose names match, and nothing that belongs to\n" +
 		"the whole cluster. As an admin it creates VMs only with replicated disks, and only from images\n" +
 		"whose names match --vm or --image.\n\n" +
-		"The token is printed only once. The cluster stores only its hash."
+		"The token is printed only once. The cluster stores only its hash. The status warns a week before a\n" +
+		"token of 30 days or more expires."
 	f := c.Flags()
 	f.StringVar(&role, "role", "", "view, operate or admin")
 	f.StringVar(&q.Name, "name", "", "label that says who the token is for; default: the role")
 	f.BoolVar(&q.NoConsole, "no-console", false, "let an operator manage VMs but not see or change the inside of a guest")
 	f.StringArrayVar(&q.VMs, "vm", nil, "limit the token to the VMs whose names match this pattern, in which * stands for any characters; may be repeated")
 	f.StringArrayVar(&q.Images, "image", nil, "with --vm: also let it create VMs from the images whose names match this pattern; may be repeated")
-	f.DurationVar(&expires, "expires", 0, "lifetime of the token, for example 24h; default: valid until revoked")
+	f.DurationVar(&expires, "expires", 0, "lifetime of the token, for example 24h or 365d; default: 90d")
+	f.BoolVar(&q.Lasting, "never-expires", false, "keep the token valid until it is revoked")
+	c.MarkFlagsMutuallyExclusive("expires", "never-expires")
 	return c
 }
 

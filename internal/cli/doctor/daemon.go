@@ -100,7 +100,7 @@ func (d *Doctor) daemon(context.Context) (grade, found, remedy string) {
 	case !d.cluster.running:
 		return gradeOK, "not running; only clusters need the daemon", ""
 	case i.Name == "":
-		return gradeWarning, "running, but not in a cluster", "tandem cluster init --address ADDRESS on the first host, tandem cluster join TOKEN on others"
+		return gradeWarning, "running, but not in a cluster", "tandem cluster init --address ADDRESS on the first host, tandem cluster join on others"
 	case i.Trouble != "" && i.Heard < i.Voters:
 		return GradeFailure, i.Trouble, "check that the other hosts of the cluster are up and reachable"
 	case i.Trouble != "":

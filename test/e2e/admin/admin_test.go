@@ -101,6 +101,11 @@ func TestNoFalseAlarm(t *testing.T) {
 
 var joinToken = regexp.MustCompile(`tandem1\.\S+`)
 
+// withToken answers the question of a line that joins a cluster.
+func withToken(line, token string) string {
+	return strings.Replace(line, "tandem cluster join", "echo "+token+" | tandem cluster join", 1)
+}
+
 func newSystemdLab(t *testing.T, r *rand.Rand) *systemdLab {
 	t.Helper()
 	system := tier.Input(t, "TANDEM_DEBIAN_NETWORK")
@@ -114,8 +119,8 @@ func newSystemdLab(t *testing.T, r *rand.Rand) *systemdLab {
 		o.configureNetwork(h, 0)
 	}
 	token := joinToken.FindString(o.must("a", "tandem cluster init --address 10.0.0.1"))
-	o.must("b", "tandem cluster join "+token+" --address 10.0.0.2")
-	o.must("c", "tandem cluster join "+token+" --address 10.0.0.3 --witness")
+	o.must("b", withToken("tandem cluster join --address 10.0.0.2", token))
+	o.must("c", withToken("tandem cluster join --address 10.0.0.3 --witness", token))
 	o.Run("cp", "-a", "--sparse=always", lab.Guest(t), o.Path("a", "root", "srv", "db"))
 	o.must("a", "chmod -R a+rX /srv/db; tandem create db --image /srv/db --disk replicated --ft --start --network tap:db0,bridge=br0 --append tandem.ip="+guestAddress+"/24")
 

@@ -123,7 +123,7 @@ func (o *systemdLab) renumber(host string) func() {
 	}
 	token := ""
 	for _, s := range steps {
-		line := strings.NewReplacer(" b ", " "+host+" ", "TOKEN", token, "tandem-node", serviceOf(host), "10.0.0.12", fmt.Sprint("10.0.0.", to)).Replace(s[2] + " ")
+		line := strings.NewReplacer(" b ", " "+host+" ", "tandem-node", serviceOf(host), "10.0.0.12", fmt.Sprint("10.0.0.", to)).Replace(s[2] + " ")
 		switch joins := strings.Contains(line, " join "); {
 		case host == "c" && strings.Contains(line, " evacuate "):
 			continue
@@ -134,7 +134,7 @@ func (o *systemdLab) renumber(host string) func() {
 			o.address[host] = to
 			o.configureNetwork(host, from)
 		}
-		out := o.must(map[string]string{"a": helper, "b": host}[s[1]], line)
+		out := o.must(map[string]string{"a": helper, "b": host}[s[1]], withToken(line, token))
 		if found := joinToken.FindString(out); found != "" {
 			token = found
 		}

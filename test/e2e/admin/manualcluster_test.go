@@ -48,7 +48,7 @@ func newReadersCluster(t *testing.T) *readersCluster {
 		case strings.HasPrefix(s.line, "tandem cluster init"):
 			token = joinToken.FindString(c.typed(s))
 		case strings.HasPrefix(s.line, "tandem cluster join"):
-			c.typed(step{s.host, strings.Replace(s.line, "TOKEN", token, 1)})
+			c.typed(step{s.host, withToken(s.line, token)})
 		case strings.HasPrefix(s.line, "tandem create") && pagetest.Updating(): // the pages show the default timeout
 			c.typed(s)
 		case strings.HasPrefix(s.line, "tandem create"): // the timeout is for a busy test machine

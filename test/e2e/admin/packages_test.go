@@ -108,7 +108,7 @@ func (m *machines) follow(steps []step) (client *lab.Writer) {
 			login = []string{"AUTH " + tutorialPassword}
 			m.Until("the guest's boot", 10*time.Minute, func() bool { _, err := m.on(s.host, "sleep 5; tandem ssh db redis-cli ping"); return err == nil })
 		}
-		out := m.must(s.host, strings.NewReplacer("TOKEN", token, "_amd64", "_"+runtime.GOARCH).Replace(s.line))
+		out := m.must(s.host, withToken(strings.ReplaceAll(s.line, "_amd64", "_"+runtime.GOARCH), token))
 		switch {
 		case strings.HasPrefix(s.line, "tandem cluster init"):
 			token = joinToken.FindString(out)

@@ -135,6 +135,9 @@ func (gt *Gate) Tokens(ctx context.Context) ([]client.Token, error) {
 	return list, nil
 }
 
+// defaultTokenLife is long enough for the status to warn before it ends.
+const defaultTokenLife = 90 * 24 * time.Hour
+
 // CreateToken creates an API token.
 func (gt *Gate) CreateToken(ctx context.Context, q client.TokenRequest) (client.MadeToken, error) {
 	name, life := cmp.Or(q.Name, q.Role.String()), time.Duration(q.Seconds)*time.Second
@@ -146,7 +149,11 @@ func (gt *Gate) CreateToken(ctx context.Context, q client.TokenRequest) (client.
 	case !etcd.ValidName(name):
 		return client.MadeToken{}, api.Refuse("%q is not a valid token name: use at most 63 letters, digits, '-', '_' and '.'", name)
 	case q.Seconds < 0 || q.Seconds > int64(maxTokenLife/time.Second):
-		return client.MadeToken{}, api.Refuse("a lifetime of %d seconds: give 1 second to ten years, or omit it for a token that does not expire", q.Seconds)
+		return client.MadeToken{}, api.Refuse("a lifetime of %d seconds: give 1 second to ten years, or set never_expires", q.Seconds)
+	case q.Lasting && life > 0:
+		return client.MadeToken{}, api.Refuse("give either expires_in_seconds or never_expires")
+	case !q.Lasting && life == 0:
+		life = defaultTokenLife
 	}
 	if err := q.Check(); err != nil {
 		return client.MadeToken{}, api.Fail(http.StatusBadRequest, err)
