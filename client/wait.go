@@ -27,6 +27,9 @@ func (c *Client) Wait(ctx context.Context, name string, until Until, timeout tim
 	return v, c.call(ctx, "GET", "/vms/"+url.PathEscape(name)+"/wait?"+query.Encode(), nil, &v)
 }
 
+// CopyRunning is the state of a primary whose guest runs.
+const CopyRunning = "running"
+
 // The states of a copy that has ended.
 const (
 	CopyDead       = "dead"

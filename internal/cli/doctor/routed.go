@@ -80,7 +80,7 @@ type routedFacts struct {
 
 func observeRouted(ctx context.Context, network route.Network, host string, v client.VMInfo, ip netip.Addr) routedFacts {
 	uplink, onLink := network.Uplink(ip)
-	f := routedFacts{ip: ip, uplink: uplink.Name, onLink: onLink, own: route.IsOwn(ip), earlier: wiring.EarlierFilter(uplink.Index), off: v.Primary == nil}
+	f := routedFacts{ip: ip, uplink: uplink.Name, onLink: onLink, own: route.IsOwn(ip), earlier: wiring.EarlierFilter(uplink.Index), off: !runs(v)}
 	for _, c := range v.Health {
 		if c.Kind == client.KindUplink && c.Host == host && c.State == client.Down {
 			f.troubles = appendNew(f.troubles, c.Detail)
@@ -93,6 +93,11 @@ func observeRouted(ctx context.Context, network route.Network, host string, v cl
 		f.probe = route.Ask(ctx, ip, 0, doctorPatience/2)
 	}
 	return f
+}
+
+// runs reports whether a VM's guest could answer. A VM that is off or has failed still lists its last primary.
+func runs(v client.VMInfo) bool {
+	return v.Power && v.Primary != nil && v.Primary.State == client.CopyRunning
 }
 
 // Firewalls, as the rules of nftables and iptables show them.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/client"
 	"tandem/internal/host/route"
 )
 
@@ -47,5 +48,18 @@ func TestRoutedWithAllFaults(t *testing.T) {
 	facts := routedFacts{troubles: []string{"one: fix it", "two: fix it"}, own: true, earlier: "bpf", probe: route.ErrSilent}
 	if fs := judgeRouted(facts, "-P INPUT DROP\nhook egress device"); len(fs) != 7 {
 		t.Errorf("got %+v", fs)
+	}
+}
+
+// Only a guest that runs is probed. A VM that is off still lists the primary that it had.
+func TestStoppedVMIsNotProbed(t *testing.T) {
+	for state, power := range map[string]bool{client.CopyPoweredOff: true, client.CopyDead: false, "running": false} {
+		v := client.VMInfo{VM: client.VM{Power: power}, Primary: &client.CopyInfo{State: state}}
+		if runs(v) {
+			t.Errorf("a primary that is %s would be probed", state)
+		}
+		if v.Power, v.Primary.State = true, "running"; !runs(v) {
+			t.Error("a running guest would not be probed")
+		}
 	}
 }
