@@ -34,6 +34,7 @@ type Node struct {
 	Links []netip.AddrPort `json:"links,omitempty"` // HOST:PORT at which its daemon answers probes, on one network or two
 
 	PulseAddresses []netip.Addr `json:"pulse_addresses,omitempty"` // its addresses on the networks of routed cards and switches, at which it hears other servers
+	MissesPulses   bool         `json:"misses_pulses,omitempty"`   // the pulses of the other of two servers do not arrive there
 
 	FlushSeconds float64 `json:"flush_seconds,omitempty"` // how long a flush of its etcd member has lately taken
 }

@@ -7,7 +7,9 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"os"
 	"slices"
+	"syscall"
 	"time"
 
 	"tandem/internal/cluster/lan"
@@ -57,6 +59,21 @@ func (d *daemon) SendPulse(to netip.Addr, p lan.Pulse) {
 	if pulsed != nil {
 		pulsed(p)
 	}
+}
+
+func (d *daemon) ExchangePulses(_ context.Context, _ string, own, other lan.Pulse) (age time.Duration, err error) {
+	d.locked(func() {
+		if d.life.Err() != nil || !d.world.Carries(d.machine, d.machine) {
+			err = syscall.EHOSTUNREACH
+			return
+		}
+		d.switchPulses[own] = time.Now()
+		at, heard := d.switchPulses[other]
+		if age = time.Since(at); !heard {
+			err = os.ErrNotExist
+		}
+	})
+	return age, err
 }
 
 // Overhear lets a machine's daemon see an ARP packet.

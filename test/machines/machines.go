@@ -28,6 +28,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/etcd/etcdtest"
+	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/probe"
@@ -64,11 +65,12 @@ type Cluster struct {
 	Etcd     etcdtest.Server
 	Machines []*Machine
 
-	world     World
-	ctx       context.Context
-	dir       string
-	outside   *outside
-	listeners sync.Map // of *listener, by address
+	world        World
+	ctx          context.Context
+	dir          string
+	outside      *outside
+	switchPulses map[lan.Pulse]time.Time // when the switch has last had each
+	listeners    sync.Map                // of *listener, by address
 
 	mu          sync.Mutex
 	lastPID     int
@@ -106,7 +108,7 @@ func Run(t *testing.T, w World, test func(*Cluster)) {
 	defer stop()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2027, 1, 16, 0, 0, 0, 0, time.UTC)))
-		c := &Cluster{world: w, ctx: t.Context(), dir: dir, outside: outside, lastPID: 1 << 23} // Linux gives no process such an ID
+		c := &Cluster{world: w, ctx: t.Context(), dir: dir, outside: outside, switchPulses: map[lan.Pulse]time.Time{}, lastPID: 1 << 23} // Linux gives no process such an ID
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		defer c.end()

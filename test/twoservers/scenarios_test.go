@@ -49,6 +49,7 @@ func TestClusterOfTwo(t *testing.T) {
 		"a metered witness":               "witness; vms; 10s; leader witness; metered; 50s; leader server; says a [protected]; paused x 200ms; off a; 5s; serving b b",
 		"a backup is seen to fall behind": "bridges; vms; cut a; 20s; off a; kill b; on b; 10s; dead a; 40s; serving - b; says b --from-stale; connect a; on a; paired",
 		"missing pulses are reported":     "routed; vms; calm; no-pulses b; 40s; warns no-pulses",
+		"and stay so after a restart":     "routed; vms; no-pulses b; 40s; kill b; on b; 10s; warns no-pulses",
 		"also if pulses are filtered":     "routed; vms; no-pulses b; cut a; 30s; off a; 20s; confirm a; forecast stale; 40s; serving - b",
 		// This is the control for the check of lost writes.
 		"an operator overrules too late": "vms; cut a; 10s; off a; may-lose; dead a; 5s; lost 1; connect a; on a; paired; says b disk-set-aside",

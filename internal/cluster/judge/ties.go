@@ -156,7 +156,7 @@ func (sv Survey) pulseRule(v *View) (list []condition.Finding) {
 		return nil
 	}
 	for _, h := range sv.nodes {
-		if partner, _ := sv.snapshot.Partner(h.Name); sv.alive[h.Name] && sv.snapshot.Alive[partner.Name].MissesPulses && !h.Witness {
+		if partner, _ := sv.snapshot.Partner(h.Name); sv.alive[h.Name] && (partner.MissesPulses || sv.snapshot.Alive[partner.Name].MissesPulses) && !h.Witness {
 			list = append(list, condition.Finding{Kind: condition.NoPulses, Subject: h.Name, Summary: "the pulses of " + h.Name + " do not reach " + partner.Name})
 		}
 	}

@@ -81,6 +81,14 @@
 //
 // A reach for 0.0.0.0, port 0, is a ping: the switch answers with status 0 and hangs up.
 //
+// A server that has lost another one begins with a pulse (type 8). The switch notes the sender's pulse, and hangs up after an
+// answer. That has status 0 and, instead of an epoch, the age of the other pulse in milliseconds, or status 1 if it has not had it:
+//
+//	0   4    "TNSW"
+//	4   u16  protocol version, 1
+//	6   32   the sender's pulse
+//	38  32   the other server's pulse
+//
 // # Why does the switch terminate connections and keep frames?
 //
 // Frames that the dead primary had not logged, or that arrived while no copy was live, are lost. Linux retransmits
@@ -129,6 +137,7 @@ const (
 	messageClosed
 	messageLogged
 	messageReach
+	messagePulse
 )
 
 type status uint8

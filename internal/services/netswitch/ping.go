@@ -29,7 +29,7 @@ func Ping(ctx context.Context, addr string) (logged bool, err error) {
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	err = askReach(c, pingAddress)
+	_, err = ask(c, appendReach(nil, pingAddress))
 	if errors.As(err, new(reachRefusal)) {
 		return true, nil
 	}

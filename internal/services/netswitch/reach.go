@@ -18,46 +18,52 @@ func Reach(ctx context.Context, addr string, guest netip.AddrPort) (net.Conn, er
 	if !guest.Addr().Is4() {
 		return nil, fmt.Errorf("%v: a switch carries IPv4 only", guest)
 	}
+	c, _, err := request(ctx, addr, appendReach(nil, guest))
+	return c, err
+}
+
+// request connects to a switch, and has it answer one message.
+func request(ctx context.Context, addr string, message []byte) (_ net.Conn, a answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout+inwardTimeout)
 	defer cancel()
 	dial, err := dialer(addr)
 	if err != nil {
-		return nil, fmt.Errorf("switch %s: %w", addr, err)
+		return nil, a, fmt.Errorf("switch %s: %w", addr, err)
 	}
 	c, err := dial(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("switch %s: %w", addr, err)
+		return nil, a, fmt.Errorf("switch %s: %w", addr, err)
 	}
 	stop := context.AfterFunc(ctx, func() { c.Close() })
-	if err = askReach(c, guest); err == nil && stop() {
-		return c, nil
+	if a, err = ask(c, message); err == nil && stop() {
+		return c, a, nil
 	}
 	c.Close()
-	return nil, fmt.Errorf("switch %s: %w", addr, errors.Join(err, ctx.Err()))
+	return nil, a, fmt.Errorf("switch %s: %w", addr, errors.Join(err, ctx.Err()))
 }
 
-// askReach leaves all that follows the answer in the connection.
-func askReach(c net.Conn, guest netip.AddrPort) error {
-	if _, err := c.Write(appendReach(nil, guest)); err != nil {
-		return err
+// ask leaves all that follows the answer in the connection.
+func ask(c net.Conn, message []byte) (a answer, err error) {
+	if _, err := c.Write(message); err != nil {
+		return a, err
 	}
 	b := make([]byte, lengthSize, lengthSize+1+9+maxReason)
 	if _, err := io.ReadFull(c, b); err != nil {
-		return fmt.Errorf("it does not answer (%w): the switch must run this release of tandem", err)
+		return a, fmt.Errorf("it does not answer (%w): the switch must run this release of tandem", err)
 	}
 	n := int(le.Uint32(b))
 	if n < 1 || n > cap(b)-lengthSize {
-		return errors.New("this is not a tandem switch")
+		return a, errors.New("this is not a tandem switch")
 	}
 	b = b[:n]
 	if _, err := io.ReadFull(c, b); err != nil {
-		return err
+		return a, err
 	}
-	a, err := parseAnswer(b[1:])
+	a, err = parseAnswer(b[1:])
 	if err == nil && a.status != statusDone {
 		err = reachRefusal(a.reason)
 	}
-	return err
+	return a, err
 }
 
 func appendReach(b []byte, guest netip.AddrPort) []byte {

@@ -31,6 +31,7 @@ type Server struct {
 	gateway *gateway
 	start   time.Time
 	wg      sync.WaitGroup // connections
+	pulses  pulses
 
 	mu     sync.Mutex
 	sw     *vswitch.Switch
@@ -151,6 +152,10 @@ func (s *Server) serve(conn net.Conn) {
 	t, body, err := in.next()
 	if err == nil && t == messageReach {
 		s.serveReach(conn, body)
+		return
+	}
+	if err == nil && t == messagePulse {
+		_, _ = conn.Write(appendAnswer(nil, s.pulses.answer(body, time.Now()))) // the sender repeats it
 		return
 	}
 	h, err := readHello(t, body, err)

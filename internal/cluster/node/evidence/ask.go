@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/services/netswitch"
 )
 
 // realLAN is the system.LAN of a real machine.
@@ -36,6 +37,11 @@ func (*realLAN) AddressToward(host string) netip.Addr { return lan.AddressToward
 
 // SendPulse implements system.LAN.
 func (*realLAN) SendPulse(to netip.Addr, p lan.Pulse) { lan.SendPulse(to, p) }
+
+// ExchangePulses implements system.LAN.
+func (*realLAN) ExchangePulses(ctx context.Context, switchAddress string, own, other lan.Pulse) (time.Duration, error) {
+	return netswitch.ExchangePulses(ctx, switchAddress, own, other)
+}
 
 // Call implements system.LAN.
 func (l *realLAN) Call(lans []probe.LAN, machines []string, since time.Time) []string {

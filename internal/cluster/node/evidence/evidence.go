@@ -40,6 +40,7 @@ type Collector struct {
 	lan    system.LAN
 	opened atomic.Pointer[time.Time]
 
+	everPulsed    atomic.Bool
 	partnerPulsed atomic.Bool // since the last SendPulses
 	pulseDue      time.Time   // only SendPulses uses it
 

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"tandem/client"
@@ -34,7 +35,8 @@ func pulsesToward(spec client.Spec) (hosts []string) {
 	return hosts
 }
 
-// ReportAddresses stores where this server wants to get pulses. It keeps the old addresses while their devices are down.
+// ReportAddresses stores where this server wants to get pulses, and whether it misses them, so that the next daemon knows that.
+// It keeps the old addresses while their devices are down.
 func (ec *Collector) ReportAddresses(ctx context.Context, c *etcd.Client, s *registry.Snapshot, _ time.Time) error {
 	var hosts []string
 	for _, v := range s.VMs {
@@ -48,11 +50,17 @@ func (ec *Collector) ReportAddresses(ctx context.Context, c *etcd.Client, s *reg
 		}
 	}
 	self, known := s.Node(ec.records.Self())
-	if isDown := len(own) == 0 && len(hosts) > 0; !known || isDown || slices.Equal(self.PulseAddresses, own) {
+	misses := ec.missesPulses(self)
+	if isDown := len(own) == 0 && len(hosts) > 0; !known || isDown || slices.Equal(self.PulseAddresses, own) && self.MissesPulses == misses {
 		return nil
 	}
-	self.PulseAddresses = own
+	self.PulseAddresses, self.MissesPulses = own, misses
 	return c.SaveNode(ctx, s, self)
+}
+
+// missesPulses is what this daemon has found, or what an earlier one has found if no pulse has arrived since.
+func (ec *Collector) missesPulses(self client.Node) bool {
+	return len(self.PulseAddresses) > 0 && (ec.health.MissesPulses.Load() || self.MissesPulses && !ec.everPulsed.Load())
 }
 
 // SendPulses is a controller's pass. Two servers always send them, because fencing begins within seconds. More servers need them
@@ -72,6 +80,47 @@ func (ec *Collector) SendPulses(context.Context) {
 	}
 }
 
+// exchangeTime limits one exchange with a switch, so that a switch that is down does not keep this server from the others.
+const exchangeTime = 2 * time.Second
+
+// PulseThroughSwitches is a controller's pass. While another server is lost, the VMs' switches pass on the pulses too, because a
+// firewall may drop those that go directly.
+func (ec *Collector) PulseThroughSwitches(ctx context.Context) {
+	s := ec.records.Last()
+	self, known := s.Node(ec.records.Self())
+	if !known || self.Witness {
+		return
+	}
+	var wg sync.WaitGroup
+	ctx, cancel := context.WithTimeout(ctx, exchangeTime)
+	defer cancel()
+	for _, h := range s.Nodes {
+		if _, up := s.Alive[h.Name]; h.Witness || h.Name == self.Name || up && ec.health.Current() != nil {
+			continue
+		}
+		for _, address := range switchesOf(s.VMs) {
+			wg.Go(func() {
+				asked := time.Now()
+				if age, err := ec.lan.ExchangePulses(ctx, address, pulseOf(s, self), pulseOf(s, h)); err == nil {
+					ec.health.NoteAlive(h.Name, asked.Add(-age))
+				}
+			})
+		}
+	}
+	wg.Wait()
+}
+
+func switchesOf(vms []client.VM) (addresses []string) {
+	for _, v := range vms {
+		for _, p := range vmspec.Paths(v.Spec) {
+			if p.Kind == client.KindSwitch && !slices.Contains(addresses, p.Address) {
+				addresses = append(addresses, p.Address)
+			}
+		}
+	}
+	return addresses
+}
+
 // pulsesLostAfter is how long a server that is up may go unheard. It is much longer than a lease outlasts its server.
 const pulsesLostAfter = 30 * time.Second
 
@@ -82,6 +131,8 @@ func (ec *Collector) watchPulses(s *registry.Snapshot, self, partner client.Node
 	case len(self.PulseAddresses) == 0, ec.partnerPulsed.Swap(false):
 		ec.pulseDue = now.Add(pulsesLostAfter)
 		ec.health.MissesPulses.Store(false)
+	case ec.missesPulses(self):
+		ec.health.MissesPulses.Store(true)
 	case !up, ec.health.Current() == nil, ec.pulseDue.IsZero():
 		ec.pulseDue = now.Add(pulsesLostAfter)
 	case now.After(ec.pulseDue) && len(partner.PulseAddresses) > 0: // a daemon of release 0.10 has none
@@ -99,6 +150,7 @@ func (ec *Collector) pulsed(p lan.Pulse) {
 	for _, h := range s.Nodes {
 		if h.Name != ec.records.Self() && pulseOf(s, h) == p {
 			ec.health.NoteAlive(h.Name, time.Now())
+			ec.everPulsed.Store(true)
 			ec.partnerPulsed.Store(true)
 		}
 	}

@@ -120,4 +120,6 @@ type LAN interface {
 	AddressToward(host string) netip.Addr
 	// SendPulse is lan.SendPulse.
 	SendPulse(to netip.Addr, p lan.Pulse)
+	// ExchangePulses is netswitch.ExchangePulses.
+	ExchangePulses(ctx context.Context, switchAddress string, own, other lan.Pulse) (time.Duration, error)
 }
