@@ -24,6 +24,42 @@ const (
 type Memory struct {
 	Since map[string]time.Time `json:"since,omitempty"` // when each current condition began, by its ID
 	Mutes []Mute               `json:"mutes,omitempty"`
+	Held  map[string][]Held    `json:"held,omitempty"` // by VM
+}
+
+// Held is a warning of a VM that lasts until its cause is shown to have ended. Package judge has the rules.
+type Held struct {
+	Made      time.Time            `json:"made"` // VM.Made
+	Kind      client.ConditionKind `json:"kind"`
+	Subject   string               `json:"subject,omitempty"`
+	Host      string               `json:"host,omitempty"`
+	Component string               `json:"component,omitempty"`
+	Summary   string               `json:"summary"`
+	Boot      Boot                 `json:"boot"` // in which it was found
+}
+
+// Boot identifies one boot of a guest, on whichever host that runs.
+type Boot struct {
+	Start    uint64 `json:"start"` // the epoch of the VM's start
+	PowerOns uint64 `json:"power_ons"`
+}
+
+// Is reports whether two warnings are the same condition of the same VM.
+func (h Held) Is(other Held) bool {
+	return h.Made.Equal(other.Made) && h.Kind == other.Kind && h.Subject == other.Subject
+}
+
+// Holds reports whether a VM has a stored warning of a kind.
+func (m Memory) Holds(vm string, kind client.ConditionKind) bool {
+	return slices.ContainsFunc(m.Held[vm], func(h Held) bool { return h.Kind == kind })
+}
+
+// Holding replaces the warnings that are held, and reports whether that changes them.
+func (m Memory) Holding(held map[string][]Held) (next Memory, changed bool) {
+	same := func(a, b Held) bool { return a.Is(b) && a.Boot == b.Boot }
+	changed = !maps.EqualFunc(m.Held, held, func(a, b []Held) bool { return slices.EqualFunc(a, b, same) })
+	m.Held = held
+	return m, changed
 }
 
 // Mute is a client.Mute with the state that decides when it ends.
@@ -130,7 +166,7 @@ func (m Memory) Follow(cluster client.Conditions, vms []client.VMInfo, now time.
 		all = append(all, i.Conditions...)
 	}
 
-	next.Since = map[string]time.Time{}
+	next.Since, next.Held = map[string]time.Time{}, m.Held
 	for _, c := range all[:min(len(all), maxTimed)] {
 		since, noted := m.Since[c.ID]
 		if !noted {

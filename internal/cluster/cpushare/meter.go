@@ -26,6 +26,7 @@ const (
 // Meter judges the samples of one thread. It reads no clock, and its zero value is ready for use.
 type Meter struct {
 	last         Sample
+	first        time.Time // of the samples
 	wanted, used float64   // mean fractions of the time
 	unstarved    time.Time // the last moment at which it was not starved
 	short        time.Time // the last moment at which it was short
@@ -34,10 +35,15 @@ type Meter struct {
 // Idle reports whether the thread has hardly wanted to run recently.
 func (m *Meter) Idle() bool { return m.wanted < 0.03 }
 
+// HasVerdict reports whether the samples have lasted long enough to show that a thread is starved.
+func (m *Meter) HasVerdict() bool { return m.last.Time.Sub(m.first) >= 2*holdTime }
+
 // Add takes the next sample, and returns the verdict.
 func (m *Meter) Add(s Sample) Supply {
 	passed, used := s.Time.Sub(m.last.Time), s.Used-m.last.Used
-	m.last = s
+	if m.last = s; m.first.IsZero() {
+		m.first = s.Time
+	}
 	if passed > 0 && passed < holdTime {
 		awake, weight := 0.0, float64(passed)/float64(passed+timeConstant)
 		if s.Awake {

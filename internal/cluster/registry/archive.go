@@ -28,7 +28,7 @@ type Archive struct {
 // UploadEvery returns the time between two uploads of a busy VM's log.
 func (a Archive) UploadEvery() time.Duration { return time.Duration(max(a.Interval, 1)) * time.Second }
 
-// Archived is what the host of a VM's primary reports about the VM's archive. Any other server reports only Unready and Waiting.
+// Archived is what the host of a VM's primary reports about the VM's archive. Any other server reports only Unready, Ready and Waiting.
 type Archived struct {
 	Archive string    `json:"archive"` // its ID
 	Run     uint64    `json:"run"`
@@ -45,6 +45,7 @@ type Archived struct {
 	Rival   time.Time             `json:"rival,omitzero"` // when another VM last wrote to the history
 	Traffic client.ArchiveTraffic `json:"traffic,omitzero"`
 	Unready string                `json:"unready,omitempty"` // why this host could not continue the history
+	Ready   bool                  `json:"ready,omitempty"`   // it has shown that it could
 	Waiting time.Time             `json:"waiting,omitzero"`  // since when it has log of an earlier primary to upload
 }
 

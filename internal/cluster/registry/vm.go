@@ -99,6 +99,7 @@ type Copy struct {
 	Rehearses   bool   `json:"rehearses,omitempty"`       // its host reports Evidence of it
 	LinkLimits  bool   `json:"link_limits,omitempty"`     // its guest writes faster than the link carries checkpoints
 	CPU         string `json:"cpu,omitempty"`             // short or starved, if it lacks CPU time
+	CPUKnown    bool   `json:"cpu_known,omitempty"`       // CPU is a verdict; set only while its VM has the warning primary-starved
 
 	Agent       *client.GuestInfo `json:"agent,omitempty"`        // never changed in place, so that copies can be compared
 	GuestFrozen bool              `json:"guest_frozen,omitempty"` // its agent has not confirmed a thaw in time

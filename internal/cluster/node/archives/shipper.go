@@ -88,11 +88,11 @@ func (t *target) outlet(vm string) (o *outlet, err error) {
 	return o, nil
 }
 
-// reports lists, by VM, the histories that this host could not continue after a failover, and those whose log it still has to upload.
+// reports says for each VM whether this host could continue its history after a failover, and whether it still has log to upload.
 func (t *target) reports() map[string]registry.Archived {
 	reports := map[string]registry.Archived{}
-	for vm, why := range t.standby.failures() {
-		reports[vm] = registry.Archived{Archive: t.ID, Unready: why}
+	for vm, why := range t.standby.found() {
+		reports[vm] = registry.Archived{Archive: t.ID, Unready: why, Ready: why == ""}
 	}
 	if !t.mu.TryLock() { // a spool is being opened, and the host's report must not wait for a drive
 		return reports
@@ -100,7 +100,7 @@ func (t *target) reports() map[string]registry.Archived {
 	defer t.mu.Unlock()
 	for vm, o := range t.outlets {
 		if since := o.spool.Waiting(); !since.IsZero() {
-			reports[vm] = registry.Archived{Archive: t.ID, Unready: reports[vm].Unready, Waiting: since.UTC()}
+			reports[vm] = registry.Archived{Archive: t.ID, Unready: reports[vm].Unready, Ready: reports[vm].Ready, Waiting: since.UTC()}
 		}
 	}
 	return reports

@@ -25,14 +25,14 @@ const (
 
 // standby rehearses what this server would do if it got the primary of a VM that runs elsewhere.
 type standby struct {
-	mu      sync.Mutex
-	unready map[string]string // by VM: why this server could not continue the history
+	mu       sync.Mutex
+	verdicts map[string]string // by VM: why this server could not continue the history; empty if it has shown that it could
 }
 
 // keep tests one VM at a time, because all VMs share the connection and the credentials. It repeats the test of a VM until it passes.
 func (sb *standby) keep(ctx context.Context, rc *records.Records, id string, a *archive.Archive) {
 	for turn, failures := 0, 0; ; {
-		pause, unready := standbyAgain, map[string]string{}
+		pause, verdicts := standbyAgain, map[string]string{}
 		bases := basesElsewhere(rc.Newest(), rc.Self(), id)
 		if vms := slices.Sorted(maps.Keys(bases)); len(vms) > 0 {
 			vm := vms[turn%len(vms)]
@@ -42,13 +42,15 @@ func (sb *standby) keep(ctx context.Context, rc *records.Records, id string, a *
 				turn, failures, pause = turn+1, 0, standbyEvery
 			}
 			for _, other := range vms {
-				if failures > 1 && (other == vm || !archive.IsDamage(err)) {
-					unready[other] = brief(err)
+				if err == nil {
+					verdicts[other] = ""
+				} else if failures > 1 && (other == vm || !archive.IsDamage(err)) {
+					verdicts[other] = brief(err)
 				}
 			}
 		}
 		sb.mu.Lock()
-		sb.unready = unready
+		sb.verdicts = verdicts
 		sb.mu.Unlock()
 		select {
 		case <-ctx.Done():
@@ -90,9 +92,9 @@ func tryTakeover(ctx context.Context, h *archive.History, base time.Time) error 
 	return err
 }
 
-// failures returns why this server could not continue the histories of some VMs. Nobody changes the map.
-func (sb *standby) failures() map[string]string {
+// found returns the verdicts. Nobody changes the map.
+func (sb *standby) found() map[string]string {
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
-	return sb.unready
+	return sb.verdicts
 }

@@ -16,6 +16,7 @@ import (
 	"tandem/client"
 	"tandem/internal/base/release"
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/health"
@@ -75,6 +76,7 @@ func (ex *Executor) ReportCopies(ctx context.Context, c *etcd.Client, s *registr
 		p.noteSurvival(s)
 		ex.table.mu.Lock()
 		now := p.copyRecord()
+		now.CPUKnown = p.meter.HasVerdict() && s.Noted.Holds(vm, condition.PrimaryStarved) // otherwise it would only cost a write
 		ex.table.mu.Unlock()
 		now.Guest = cmp.Or(now.Guest, observe.GuestOf(s, vm, ex.records.Self()))
 		if !etcd.HasCopy(s, vm, ex.records.Self(), now) {
