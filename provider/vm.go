@@ -28,10 +28,10 @@ var options = map[string]struct {
 }{
 	"delete_disks":     {types.BoolValue(false), "Delete the VM's replicated disks when the VM is destroyed or replaced. It must have been applied before that."},
 	"allow_restart":    {types.BoolValue(false), "Shut the VM down and start it again if a change needs that."},
-	"force":            {types.BoolValue(false), "Accept a size that may starve the guest, or leave it without a backup. Detach a disk that may be in use, move a disk onto data, or keep fewer snapshots or less history."},
+	"force":            {types.BoolValue(false), "Accept a size that may starve the guest, or leave it without a backup. Detach a disk that may be in use, move a disk onto data, keep fewer snapshots or less history, or cut the power of a guest that does not shut down."},
 	"spare_drives":     {types.Int64Value(defaultSpare), "Empty drives that a new VM gets, for disks that are added later."},
 	"wait_timeout":     {types.StringValue("30m"), "How long to wait for each step, such as filling the disks or protection."},
-	"shutdown_timeout": {types.StringValue("2m"), "How long the guest may take to shut down before its power is cut."},
+	"shutdown_timeout": {types.StringValue("2m"), "How long the guest may take to shut down. Its power is then cut only with force."},
 }
 
 var snapshotsAttribute = schema.SingleNestedAttribute{Optional: true, Description: "Take snapshots on a schedule.", Attributes: map[string]schema.Attribute{

@@ -295,22 +295,20 @@ func (j vmJob) destroy(ctx context.Context) error {
 	if is, err := j.client.VM(ctx, j.name); err != nil || is.Spec.DeletionProtection { // before the guest is shut down in vain
 		return cmp.Or(err, errors.New("it has deletion protection: apply deletion_protection = false first"))
 	}
-	remove := func(ctx context.Context, name string) error { // the plan has named the disks
-		return j.client.DeleteWithDisks(client.Confirmed(ctx), name)
-	}
+	remove := j.client.DeleteWithDisks
 	if !j.is("delete_disks") {
 		remove = j.client.Delete
 		if err := j.shutDown(ctx); err != nil { // so that the disks are clean
 			return err
 		}
 	}
-	if err := remove(ctx, j.name); err != nil {
+	if err := remove(client.Confirmed(ctx), j.name); err != nil { // the plan has named the VM and its disks
 		return err
 	}
 	return j.wait(ctx, client.UntilGone, j.waitTimeout)
 }
 
-// shutDown asks the guest to power off, and cuts the power if it has not ended in time.
+// shutDown asks the guest to power off, and with force = true cuts the power if it has not ended in time.
 func (j vmJob) shutDown(ctx context.Context) error {
 	is, err := j.client.VM(ctx, j.name)
 	if err != nil || is.Deleted {
@@ -320,12 +318,12 @@ func (j vmJob) shutDown(ctx context.Context) error {
 		if err = j.client.Command(ctx, j.name, "shutdown"); err == nil {
 			err = j.wait(ctx, client.UntilOff, j.shutdownTimeout)
 		}
-		if err != nil && ctx.Err() == nil {
+		if err != nil && ctx.Err() == nil && j.is("force") {
 			j.warnings.AddWarning("The power of "+j.name+" is cut, because the guest did not shut down", err.Error())
 		}
 	}
-	if err := j.client.ChangeVM(ctx, j.name, client.VMChange{Power: new(false)}); err != nil {
-		return err
+	if refused := j.client.ChangeVM(j.forced(ctx), j.name, client.VMChange{Power: new(false)}); refused != nil {
+		return errors.Join(err, askForForce(refused))
 	}
 	return j.wait(ctx, client.UntilOff, j.waitTimeout)
 }

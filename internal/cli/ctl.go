@@ -5,13 +5,17 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"tandem/client"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
@@ -98,7 +102,7 @@ func onDisk(command string, do func(*control.Client, int) error) func(*control.C
 }
 
 func ctlCommand() *cobra.Command {
-	var yes bool
+	var guest guestStop
 	names := []string{"status"}
 	for _, k := range controls {
 		names = append(names, k.name)
@@ -107,9 +111,9 @@ func ctlCommand() *cobra.Command {
 		Use:   "ctl SOCKET COMMAND [ARGUMENT]",
 		Short: "Send a command to one copy of a VM through its control socket",
 		Long: "The status command prints the status of either copy. The primary also accepts:\n" +
-			"  stop           power off immediately: both copies exit\n" +
+			"  stop           shut the guest down, or with --yes cut its power: both copies exit\n" +
 			"  shutdown       press the power button: the guest is asked to shut down\n" +
-			"  reset          press the reset button\n" +
+			"  reset          press the reset button (needs --yes)\n" +
 			"  cpu-share N    limit the VM to N thousandths of one CPU, on whichever host it runs\n" +
 			"  memory SIZE    ask the guest to use only SIZE of its memory, and to return the rest\n" +
 			"  disk-resize N:SIZE  grow disk N; the first disk is 0\n" +
@@ -144,8 +148,15 @@ func ctlCommand() *cobra.Command {
 				case k.name != a[1]:
 				case (k.argument != "") != (len(a) == 3):
 					return usageError{fmt.Errorf("%s takes %s", k.name, cmp.Or(k.argument, "no argument"))}
-				case k.name == "test-failover" && !yes:
+				case k.name == "test-failover" && !guest.yes:
 					return usageError{fmt.Errorf("test-failover kills this copy of the VM: add --yes to confirm")}
+				case k.name == "stop":
+					return guest.stop(c.Context(), c, switchesOf(client))
+				case k.name == "reset":
+					if err := guest.accept(c.Context(), c, observe.UnflushedFiles("the VM")); err != nil {
+						return err
+					}
+					return k.do(client, "")
 				default:
 					return k.do(client, a[len(a)-1])
 				}
@@ -153,6 +164,24 @@ func ctlCommand() *cobra.Command {
 			return usageError{fmt.Errorf("there is no command %s: choose one of %s", a[1], strings.Join(names, ", "))}
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "with test-failover: confirm that the process may be killed")
+	guest.add(c, "with stop and reset: lose the guest's unflushed files; with test-failover: kill the process")
 	return c
+}
+
+// switchesOf returns the ways to stop the VM of a primary. Its process exits once the guest has powered off.
+func switchesOf(primary *control.Client) guestSwitches {
+	var asked bool
+	return guestSwitches{
+		shutDown: func() error { asked = true; return primary.Shutdown() },
+		cutPower: primary.PowerOff,
+		powerOff: func() error {
+			switch s, err := primary.Status(); {
+			case asked && (errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)):
+				return nil
+			case !asked && (err != nil || s.Role != observe.RolePrimary), err == nil && s.Crash != nil && s.Crash.Down != "":
+				return primary.PowerOff()
+			}
+			return client.AskForConfirmation("%s", observe.UnflushedFiles("the VM"))
+		},
+	}
 }

@@ -22,18 +22,16 @@ const deletionTime = time.Minute
 
 func deleteCommand() *cobra.Command {
 	var withDisks, leave bool
-	loss := gate{otherwise: "leave out --delete-disks"}
+	var loss gate
 	c := asking("delete NAME", "Stop and delete a VM; its disks are kept unless --delete-disks is given", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			daemon, name := a.client(), list[0]
 			v, _ := daemon.VM(ctx, name) // if that fails, so does the deletion
-			var err error
+			remove := daemon.Delete
 			if withDisks {
-				err = loss.do(ctx, c, func(ctx context.Context) error { return daemon.DeleteWithDisks(ctx, name) })
-			} else {
-				err = daemon.Delete(ctx, name)
+				remove, loss.otherwise = daemon.DeleteWithDisks, "leave out --delete-disks to keep the data"
 			}
-			if err != nil {
+			if err := loss.do(ctx, c, func(ctx context.Context) error { return remove(ctx, name) }); err != nil {
 				return err
 			}
 			tellFateOfDisks(c.ErrOrStderr(), v, withDisks)
@@ -47,14 +45,14 @@ func deleteCommand() *cobra.Command {
 			}
 			return nil
 		})
-	c.Long = "The VM is stopped as in a power cut. The command returns when the name is free again, and fails if that takes\n" +
-		"more than a minute. It names what stays: the VM's snapshots, its archive, and its disks in stores or on shared devices.\n" +
-		"Its replicated disks stay as files on the hosts, where tandem disk list shows them, unless --delete-disks is given\n" +
-		"and confirmed."
+	c.Long = "The command names what would be lost, and asks. A running VM is stopped as in a power cut, so run tandem stop first\n" +
+		"if you need its disks. The command returns when the name is free again, and fails if that takes more than a minute.\n" +
+		"It names what stays: the VM's snapshots, its archive, and its disks in stores or on shared devices. Its replicated\n" +
+		"disks stay as files on the hosts, where tandem disk list shows them, unless --delete-disks is given."
 	c.Example = "  tandem delete db\n  tandem delete test --delete-disks --yes"
 	c.Flags().BoolVar(&withDisks, "delete-disks", false, "also delete its replicated disks, on all hosts")
 	c.Flags().BoolVar(&leave, "no-wait", false, noWaitHelp)
-	loss.add(c, "with --delete-disks: confirm that the data on the disks may be lost")
+	loss.add(c, "accept the loss of the VM's definition, of its guest's unflushed files, and with --delete-disks of its data")
 	return c
 }
 

@@ -26,13 +26,6 @@ import (
 
 // The commands about a VM that runs.
 
-// atOnce makes a command that a VM's primary does at once.
-func atOnce(name, short string) *cobra.Command {
-	return asking(name+" NAME", short, 1, 1, "the name of a VM", func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-		return a.client().Command(ctx, list[0], name)
-	})
-}
-
 func shutdownCommand() *cobra.Command {
 	var timeout time.Duration
 	c := asking("shutdown NAME", "Ask a guest to shut down, and wait until it has powered off", 1, 1, "the name of a VM",
@@ -75,7 +68,7 @@ func awaitPowerOff(ctx context.Context, w io.Writer, a *asks, c *client.Client, 
 			if context.Cause(ctx) != context.DeadlineExceeded {
 				return fmt.Errorf("interrupted: the guest was asked to shut down; tandem info %s shows whether the guest powers off", before.Name)
 			}
-			return fmt.Errorf("%s has not powered off within %v: the guest is still shutting down, or ignores the power button; tandem stop %s powers it off immediately",
+			return fmt.Errorf("%s has not powered off within %v: the guest is still shutting down, or ignores the power button; tandem stop %s --yes cuts its power",
 				before.Name, timeout, before.Name)
 		case <-after():
 		}

@@ -10,8 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
@@ -20,22 +18,6 @@ import (
 
 // startTime is the limit for a VM that makes progress.
 const startTime = 10 * time.Minute
-
-func stopCommand() *cobra.Command {
-	var leave bool
-	c := asking("stop NAME", "Power off a VM immediately, without shutting down the guest", 1, 1, "the name of a VM",
-		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-			daemon := a.client()
-			if err := daemon.ChangeVM(ctx, list[0], client.VMChange{Power: new(false)}); err != nil || leave {
-				return err
-			}
-			return awaitOff(ctx, daemon, list[0])
-		})
-	c.Long = "The command returns when the VM is off. It fails if the VM's host has not confirmed that within " + stuckTime.String() + ".\n" +
-		"The order then stays stored."
-	c.Flags().BoolVar(&leave, "no-wait", false, noWaitHelp)
-	return c
-}
 
 // awaitOff waits until a VM that was stopped no longer runs.
 func awaitOff(ctx context.Context, daemon *client.Client, vm string) error {

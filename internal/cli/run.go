@@ -30,8 +30,10 @@ func runCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "run [IMAGE]",
 		Short: "Run one VM in the terminal",
-		Long: "Runs a VM with its console on this terminal. Press Ctrl-A x to quit. The exit status is 0 when the\n" +
-			"guest powers off; otherwise it is the value that the guest wrote to the test device.\n\n" +
+		Long: "Runs a VM with its console on this terminal. The exit status is 0 when the guest powers off; otherwise it\n" +
+			"is the value that the guest wrote to the test device.\n\n" +
+			"Press Ctrl-A x to quit, or send a signal. A guest with a disk then gets a minute to shut down, and a second\n" +
+			"request cuts its power at once.\n\n" +
 			"The VM's MAC address is derived from --name or, without a name, from the image's directory. It stays\n" +
 			"the same between runs, and a copy of the directory counts as a different VM.",
 		Example: "  tandem run ./web --forward 127.0.0.1:8080:80\n" +

@@ -41,7 +41,7 @@ func vmCommands() []*cobra.Command {
 			"A VM with FT first gets one more backup, so that it stays protected throughout. That needs a third\n"+
 			"server. If it is impossible, the command prints a warning before it starts, and the VM is unprotected\n"+
 			"until it has a new backup.", "primary"),
-		atOnce("reset", "Reset a VM immediately, like pressing its reset button"),
+		resetCommand(),
 		shutdownCommand(), memoryCommand(),
 		consoleCommand(), screenCommand(), screenshotCommand(), sendKeysCommand(), sshCommand(), statusCommand(), muteCommand(), unmuteCommand(), secretCommand(), explainCommand(), manualCommand(), listCommand(), infoCommand(), eventsCommand(), auditCommand(), fenceCommand(), addressCommand(), ft}
 }

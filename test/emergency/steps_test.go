@@ -129,7 +129,7 @@ func (w *world) command(verb, rest string) error {
 		case "backup":
 			w.backup, err = api.Backup(ctx)
 		case "start", "stop":
-			if err = api.ChangeVM(ctx, cmp.Or(arg, vmName), client.VMChange{Power: new(verb == "start")}); err == nil && arg == "" {
+			if err = api.ChangeVM(client.Confirmed(ctx), cmp.Or(arg, vmName), client.VMChange{Power: new(verb == "start")}); err == nil && arg == "" {
 				wanted = verb == "start"
 			}
 		default:

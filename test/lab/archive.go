@@ -58,7 +58,7 @@ func (l *Lab) Count(host, vm, command string) int {
 // Discard stops and deletes a VM.
 func (l *Lab) Discard(host, vm string) {
 	l.T.Helper()
-	l.Ask(host, "stop", vm)
+	l.Ask(host, "stop", vm, "--yes")
 	l.Ask(host, "delete", vm, "--delete-disks", "--yes")
 }
 

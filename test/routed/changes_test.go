@@ -81,7 +81,7 @@ func TestAgentFollowsNewAddress(t *testing.T) {
 	simulate(t, true, func(w *world) {
 		w.setAgent()
 		w.ask("a", func(ctx context.Context, api *client.Client) error {
-			return api.ChangeVM(ctx, vm, client.VMChange{Power: new(false)})
+			return api.ChangeVM(ctx, vm, client.VMChange{Power: new(false), Force: true})
 		})
 		w.await("the VM is off", minute, func() bool { return len(w.Replicas()) == 0 })
 		w.Sleep(5 * second)

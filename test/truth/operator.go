@@ -128,7 +128,7 @@ func (s *simulation) command(a Action) {
 		}
 		wanted, off := s.wanted, s.poweredOff
 		s.wanted, s.poweredOff = a.Kind == Start, false
-		if err := s.change(client.VMChange{Power: new(s.wanted)}); err != nil {
+		if err := s.change(client.VMChange{Power: new(s.wanted), Force: true}); err != nil {
 			s.wanted, s.poweredOff = wanted, off
 		}
 	case Mute:

@@ -579,6 +579,7 @@ paths:
     patch:
       tags: [vms]
       summary: Start or stop a VM, enable or disable FT, change its size
+      description: Stopping cuts the power. That needs `force` while a guest with a disk runs, so shut the guest down first.
       parameters: [{$ref: "#/components/parameters/force"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VMChange"}}}}
       responses:
@@ -586,6 +587,7 @@ paths:
     delete:
       tags: [vms]
       summary: Stop and delete a VM; its disks are kept unless disks=delete is given
+      description: The VM's definition is lost, which needs `force`.
       parameters: [{name: disks, in: query, schema: {type: string, enum: [keep, delete]}, description: delete removes its replicated disks from all hosts}, {$ref: "#/components/parameters/force"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -1273,6 +1275,8 @@ paths:
     post:
       tags: [vms]
       summary: Press the reset button
+      description: A running guest with a disk loses its unflushed files, which needs `force`.
+      parameters: [{$ref: "#/components/parameters/force"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
   /v1/vms/{name}/test-failover:

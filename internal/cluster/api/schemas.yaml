@@ -707,6 +707,7 @@
         "machine_key": {"type":"string","description":"the public key that it keeps through all rotations; empty before release 0.10"}
         "links": {"items":{"type":"string"},"type":"array","description":"HOST:PORT at which its daemon answers probes, on one network or two"}
         "pulse_addresses": {"items":{"type":"string"},"type":"array","description":"its addresses on the networks of routed cards and switches, at which it hears other servers"}
+        "misses_pulses": {"type":"boolean","description":"the pulses of the other of two servers do not arrive there"}
         "flush_seconds": {"type":"number","description":"how long a flush of its etcd member has lately taken"}
         "state": {"type":"string","enum":["up","down","dead","witness"]}
         "cpus": {"type":"integer"}
@@ -1226,7 +1227,8 @@
       properties:
         "name": {"type":"string","description":"a human-readable name; the default is the name of the role"}
         "role": {"type":"string","enum":["view","operate","admin"]}
-        "expires_in_seconds": {"type":"integer","format":"int64","description":"0: never"}
+        "expires_in_seconds": {"type":"integer","format":"int64","description":"0: 90 days"}
+        "never_expires": {"type":"boolean","description":"It is valid until it is revoked."}
         "no_console": {"type":"boolean","description":"Forbids an operator to open consoles and screens, record VMs, attach disks from stores, move disks to stores and change the boot order."}
         "vms": {"items":{"type":"string"},"type":"array","description":"limits the token to the VMs whose names match a pattern, in which * stands for any characters"}
         "images": {"items":{"type":"string"},"type":"array","description":"patterns of the images from which a limited token may create VMs, besides those that match vms"}

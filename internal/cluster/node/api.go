@@ -156,7 +156,7 @@ func (n *Node) routes() (routes []api.Route) {
 		{Pattern: "PUT /v1/vms/{name}/schedule", Command: "snapshot schedule", Role: client.Admin, Scoped: own, Destroys: true, Do: retrying(api.NamedWithBody(n.scheduler.Set))},
 		{Pattern: "DELETE /v1/vms/{name}/schedule", Command: "snapshot schedule --off", Role: client.Admin, Scoped: own, Do: retrying(api.Named(n.scheduler.Remove))},
 		{Pattern: "PUT /v1/vms/{name}/template", Command: "template", Role: client.Admin, Scoped: own, Do: retrying(api.NamedWithBody(n.editor.SetTemplate))},
-		{Pattern: "POST /v1/vms/{name}/reset", Command: "reset", Role: client.Operate, Scoped: own, Inside: never, Do: n.command(relay.Reset)},
+		{Pattern: "POST /v1/vms/{name}/reset", Command: "reset", Role: client.Operate, Scoped: own, Inside: never, Destroys: true, Do: n.command(relay.Reset)},
 		{Pattern: "POST /v1/vms/{name}/test-failover", Command: "ft test-failover", Role: client.Operate, Scoped: own, Inside: never, Do: n.command(relay.TestFailover)},
 		{Pattern: "POST /v1/vms/{name}/shutdown", Command: "shutdown", Role: client.Operate, Scoped: own, Inside: never, Do: n.command(relay.Shutdown)},
 		{Pattern: "POST /v1/vms/{name}/start-stale", Command: "start --from-stale", Role: client.Admin, Scoped: own, Do: api.NamedWithBody(n.rescuer.StartStale)},

@@ -309,7 +309,7 @@ func TestSchedule(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := s.Schedules["web"]
-	if err := d.Delete(ctx, "web"); err != nil {
+	if err := d.Delete(client.Confirmed(ctx), "web"); err != nil {
 		t.Fatal(err)
 	}
 	make()

@@ -235,7 +235,7 @@ func TestExternal(t *testing.T) {
 		t.Errorf("a VM that is there is restored: %v", err)
 	}
 	remove := func() {
-		if err := a.Delete(ctx, "vm"); err != nil {
+		if err := a.Delete(client.Confirmed(ctx), "vm"); err != nil {
 			t.Error(err)
 		}
 	}

@@ -60,6 +60,17 @@ func TestLossesNeedConfirmation(t *testing.T) {
 	}
 }
 
+// A VM's definition is not deleted without a confirmation, even if its disks stay.
+func TestDefinitionNeedsConfirmation(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.replicatedVM("db", "then")
+	if why, asks := client.Unconfirmed(d.Delete(ctx, "db")); !asks || !strings.Contains(why, "the definition of db") {
+		t.Errorf("the deletion asks: %v, %q", asks, why)
+	}
+	d.filled("db")
+}
+
 // The dry run of a change changes nothing.
 func TestDryRunOfChanges(t *testing.T) {
 	t.Parallel()
@@ -154,7 +165,7 @@ func TestNamesakeInheritsNoSnapshots(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	d.replicatedVM("db", "first")
 	name := d.snapshot("db", "a")
-	d.must(d.Delete(ctx, "db"))
+	d.must(d.Delete(client.Confirmed(ctx), "db"))
 	recordstest.Eventually(t, "db is gone", func() bool { _, err := d.VM(ctx, "db"); return client.Missing(err) })
 	d.replicatedVM("db", "second")
 

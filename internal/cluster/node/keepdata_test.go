@@ -171,7 +171,7 @@ func TestRescuedDiskIsKept(t *testing.T) {
 		}
 	}
 
-	d.must(disks.Discard(ctx, c, s, string(v.Spec.Disks[0])), d.Delete(ctx, "db")) // as an older daemon leaves it
+	d.must(disks.Discard(ctx, c, s, string(v.Spec.Disks[0])), d.Delete(client.Confirmed(ctx), "db")) // as an older daemon leaves it
 	if s, err = c.Load(ctx); err != nil || len(s.Discards) > 0 {
 		t.Errorf("after the VM was deleted without its disks: %v, %v", s.Discards, err)
 	}
@@ -218,7 +218,7 @@ func TestDetachNeedsCurrentCopy(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	d.replicatedVM("db", "root", vmspec.Replicated)
 	v := d.filled("db").VM
-	d.must(d.Delete(ctx, "db"))
+	d.must(d.Delete(client.Confirmed(ctx), "db"))
 	recordstest.Eventually(t, "db is deleted", func() bool { _, err := d.VM(ctx, "db"); return client.Missing(err) })
 	d.refused(d.Restore(ctx, client.RestoreRequest{VM: &v, Copies: 2}), "the newest copy is unknown")
 	d.refused(d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), "--from-stale")

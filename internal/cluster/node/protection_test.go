@@ -61,7 +61,7 @@ func TestDeletionProtection(t *testing.T) {
 	_, imported := d.ImportSnapshot(ctx, exported, client.ImportRequest{Name: "new", Disks: []client.Disk{stored}})
 	_, rewound := d.Rewind(ctx, "db", client.RewindRequest{Yes: true})
 	answers := map[string][]error{
-		"DELETE /v1/vms/{name}":                            {d.Delete(ctx, "db"), d.DeleteWithDisks(client.Confirmed(ctx), "db")},
+		"DELETE /v1/vms/{name}":                            {d.Delete(client.Confirmed(ctx), "db"), d.DeleteWithDisks(client.Confirmed(ctx), "db")},
 		"DELETE /v1/disks/{disk}":                          {d.DeleteDisk(client.Confirmed(ctx), detached)},
 		"POST /v1/vms":                                     {createWith(stored), createWith(client.Disk(detached))},
 		"POST /v1/vms/{name}/attach":                       {d.Attach(ctx, "web", client.AttachRequest{Disk: stored})},
@@ -86,7 +86,7 @@ func TestDeletionProtection(t *testing.T) {
 			t.Errorf("%s is in no list: say what it does to a VM with deletion protection", route)
 		}
 	}
-	d.must(d.Delete(ctx, "shop"), protect("false"), d.Attach(ctx, "web", client.AttachRequest{Disk: stored}), d.Delete(ctx, "db"))
+	d.must(d.Delete(client.Confirmed(ctx), "shop"), protect("false"), d.Attach(ctx, "web", client.AttachRequest{Disk: stored}), d.Delete(client.Confirmed(ctx), "db"))
 }
 
 func (d *storeBed) records() *registry.Snapshot {

@@ -176,7 +176,7 @@ func TestAdoptDisk(t *testing.T) {
 	disk := d.filled("old").Spec.Disks[0]
 	q := client.CreateRequest{Name: "new", Spec: client.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []client.Disk{disk, vmspec.Replicated}, Sizes: []uint64{0, 2 << 20}}}
 	d.refused(d.Create(ctx, q), "belongs to the VM old")
-	d.must(d.Delete(ctx, "old"))
+	d.must(d.Delete(client.Confirmed(ctx), "old"))
 	recordstest.Eventually(t, "old is gone", func() bool { _, err := d.VM(ctx, "old"); return client.Missing(err) })
 	d.must(d.Create(ctx, q))
 	v := d.filled("new")

@@ -246,7 +246,7 @@ func TestRemote(t *testing.T) {
 		}
 		if kind == "vm" && !heard["deleted"] {
 			heard["deleted"] = true
-			if err := c.Delete(ctx, "vm"); err != nil {
+			if err := c.Delete(client.Confirmed(ctx), "vm"); err != nil {
 				t.Error(err)
 			}
 		}

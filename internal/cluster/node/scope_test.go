@@ -176,8 +176,8 @@ func (b *tenantBed) streamIsNarrowed() {
 	missing := map[string]bool{"vm": true, "event": true, "gone": true, "tick": true}
 	err := daemon.Stream(ctx, func(kind string, data []byte) error {
 		if kind == "reset" {
-			b.must(b.Delete(ctx, "secret-2"), b.ChangeVM(ctx, "secret", client.VMChange{FT: new(true)}),
-				b.ChangeVM(ctx, "plant-1", client.VMChange{FT: new(true)}), b.Delete(ctx, "plant-3"))
+			b.must(b.Delete(client.Confirmed(ctx), "secret-2"), b.ChangeVM(ctx, "secret", client.VMChange{FT: new(true)}),
+				b.ChangeVM(ctx, "plant-1", client.VMChange{FT: new(true)}), b.Delete(client.Confirmed(ctx), "plant-3"))
 		}
 		if strings.Contains(string(data), "secret") {
 			b.t.Errorf("the stream says %s %s", kind, data)
@@ -206,7 +206,7 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func (b *tenantBed) leftoversKeepTheirOwners() {
 	for vm := range b.disks {
-		b.must(b.Delete(b.t.Context(), vm))
+		b.must(b.Delete(client.Confirmed(b.t.Context()), vm))
 		_, err := b.Wait(b.t.Context(), vm, client.UntilGone, time.Minute)
 		b.must(err)
 	}

@@ -31,7 +31,7 @@ func TestExportImport(t *testing.T) {
 		t.Fatal(err)
 	}
 	name := snapshotOn(t, from.Client, "web", "a").Name
-	if err := errors.Join(from.Delete(ctx, "web"), os.RemoveAll(image)); err != nil {
+	if err := errors.Join(from.Delete(client.Confirmed(ctx), "web"), os.RemoveAll(image)); err != nil {
 		t.Fatal(err)
 	}
 	body, err := from.ExportSnapshot(ctx, "web", name, true)

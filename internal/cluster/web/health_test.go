@@ -136,7 +136,7 @@ func replicated(t *testing.T, b *browser) {
 	}
 	want := []string{`POST /v1/vms {"name":"shop","ft":true,"start":true,"spec":{"image":"debian","cpus":1,"memory":1073741824,"disks":["replicated","empty","empty"],"network":"tap:vm-shop-1,bridge=lan"}}`,
 		`POST /v1/vms/db/attach {"disk":"replicated","bytes":108003328,"slot":1}`, `POST /v1/vms/db/disk-move {"slot":2,"disk":"replicated"}`,
-		`DELETE /v1/vms/db `, `DELETE /v1/vms/db?disks=delete&force=yes `}
+		`DELETE /v1/vms/db?force=yes `, `DELETE /v1/vms/db?disks=delete&force=yes `}
 	if !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())
 	}

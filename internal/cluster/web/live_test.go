@@ -202,7 +202,7 @@ func twoWindows(t *testing.T, b *browser) {
 	b.session = first
 	b.shows("main", "There is no VM with this name")
 	b.until("!document.querySelector('dialog, #do-stop, .tablist')")
-	if want := []string{"DELETE /v1/vms/web/snapshots/1?force=yes ", "DELETE /v1/vms/web "}; !slices.Equal(f.did(), want) {
+	if want := []string{"DELETE /v1/vms/web/snapshots/1?force=yes ", "DELETE /v1/vms/web?force=yes "}; !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())
 	}
 }

@@ -294,7 +294,7 @@ func admin(t *testing.T, b *browser) {
 	if want := []string{`POST /v1/vms {"name":"web","ft":true,"start":true,"spec":{` + spec, `POST /v1/vms {"name":"shop","ft":true,"start":true,"spec":{` + spec,
 		`POST /v1/vms/web/snapshots/1/restore?force=yes {"stop":true,"start":true}`, `POST /v1/vms/web/clone {"name":"trial","start":true,"snapshot":"1"}`,
 		`PUT /v1/vms/web/schedule {"every_seconds":14400,"keep":7}`, `PATCH /v1/vms/web {"cpus":4,"memory":1073741824}`, `PATCH /v1/vms/web {"service_port":0}`,
-		`DELETE /v1/vms/web/snapshots/1?force=yes `, `DELETE /v1/vms/web `, `PATCH /v1/nodes/host3 {"dead":true}`, `DELETE /v1/nodes/host3 `}; !slices.Equal(f.did(), want) {
+		`DELETE /v1/vms/web/snapshots/1?force=yes `, `DELETE /v1/vms/web?force=yes `, `PATCH /v1/nodes/host3 {"dead":true}`, `DELETE /v1/nodes/host3 `}; !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())
 	}
 }

@@ -78,7 +78,7 @@ func (r *Replica) Shutdown() error {
 		return err
 	}
 	if p.m.ButtonDriver() == 0 {
-		return refused("the guest has no driver for its power button yet (virtio_input, or ACPI's): try again once it has booted, run poweroff at its console, or force it off with stop")
+		return refused("the guest has no driver for its power button yet (virtio_input, or ACPI's): try again once it has booted, run poweroff at its console, or cut its power with stop --yes")
 	}
 	p.wake(true)
 	p.button = button{}

@@ -117,16 +117,10 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 	if err := a.Confine(needs); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
-		select {
-		case <-console.Quit():
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
+	ctx, end := beginEnding(ctx, console, waker.Wake)
+	defer end.now()
 	err = a.Engine.Loop(ctx, clock, waker, rec.during(func() (world.Time, bool) {
+		end.turn(r, a.Slots)
 		socket.Serve(r)
 		defer socket.Settle(r)
 		return r.Turn()

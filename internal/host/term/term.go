@@ -41,15 +41,15 @@ const (
 // Terminal is a world.Terminal. Restore, Quit and Close may be called by any
 // goroutine.
 type Terminal struct {
-	out     *Writer
-	printer *printer // below out; nil if output is no terminal
-	in      *os.File
-	wake    func()
-	quit    chan struct{}
-	asleep  *os.File      // the other end of stop
-	stop    *os.File      // its closing ends the reader
-	closing chan struct{} // closed by Close
-	done    chan struct{} // the reader has ended
+	out             *Writer
+	printer         *printer // below out; nil if output is no terminal
+	in              *os.File
+	wake            func()
+	quit, quitAgain chan struct{}
+	asleep          *os.File      // the other end of stop
+	stop            *os.File      // its closing ends the reader
+	closing         chan struct{} // closed by Close
+	done            chan struct{} // the reader has ended
 
 	raw     *term.State // as it was before; nil if input is no terminal
 	restore sync.Once
@@ -81,7 +81,7 @@ func New(in, out *os.File, wake func()) (*Terminal, error) {
 	}
 	t := &Terminal{
 		in: in, wake: wake, asleep: asleep, stop: stop,
-		quit: make(chan struct{}), done: make(chan struct{}), closing: make(chan struct{}), room: make(chan struct{}, 1),
+		quit: make(chan struct{}), quitAgain: make(chan struct{}), done: make(chan struct{}), closing: make(chan struct{}), room: make(chan struct{}, 1),
 	}
 	if fd := int(in.Fd()); term.IsTerminal(fd) {
 		if t.raw, err = term.MakeRaw(fd); err != nil {
@@ -105,6 +105,9 @@ func (t *Terminal) Interactive() bool { return t.raw != nil }
 
 // Quit is closed when the user has typed Ctrl-A x.
 func (t *Terminal) Quit() <-chan struct{} { return t.quit }
+
+// QuitAgain is closed when the user has typed Ctrl-A x a second time.
+func (t *Terminal) QuitAgain() <-chan struct{} { return t.quitAgain }
 
 // Write prints b, as in world.Terminal.
 func (t *Terminal) Write(offset uint64, b []byte) { t.out.Write(offset, b) }
@@ -250,11 +253,14 @@ func (t *Terminal) wait() bool {
 func (t *Terminal) obey(c command) {
 	switch c {
 	case quit:
-		select {
-		case <-t.quit:
-		default:
-			close(t.quit)
-			t.wake()
+		for _, typed := range []chan struct{}{t.quit, t.quitAgain} {
+			select {
+			case <-typed:
+			default:
+				close(typed)
+				t.wake()
+				return
+			}
 		}
 	case help:
 		t.out.note("\r\nCtrl-A x  quit\r\nCtrl-A h  this help\r\nCtrl-A Ctrl-A  send Ctrl-A to the guest\r\n")

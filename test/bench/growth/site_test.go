@@ -62,7 +62,7 @@ func newSite(b *testing.B, scale, port int) *site {
 	must(b, s.daemon.Start())
 	b.Cleanup(func() {
 		for _, vm := range []string{"busy", "db", "old"} { // copies outlive their daemon
-			_, _, _ = s.run("tandem stop " + vm)
+			_, _, _ = s.run("tandem stop --yes " + vm)
 		}
 		_ = s.daemon.Process.Signal(syscall.SIGTERM)
 		_ = s.daemon.Wait()
@@ -83,7 +83,7 @@ func (s *site) fill(b *testing.B) {
 			s.must(b, fmt.Sprintf("i=%d; %s", i, script))
 		}
 	}
-	repeat(s.scale*usualRuns, "tandem start old && until tandem info old | grep '^history.*would be lost' | grep -qv 'base is being'; do sleep 0.1; done; tandem stop old")
+	repeat(s.scale*usualRuns, "tandem start old && until tandem info old | grep '^history.*would be lost' | grep -qv 'base is being'; do sleep 0.1; done; tandem stop old --yes")
 	repeat(s.scale*usualSnapshots, "tandem snapshot create db")
 	repeat(s.scale*usualEvents, "tandem set db --start-order $i")
 	repeat(s.scale*usualVMs-3, "tandem create vm$i --kernel $DIR/kernel --memory 64M")

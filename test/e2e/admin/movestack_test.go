@@ -183,7 +183,7 @@ func (s *stackMove) move() (stopped string) {
 		s.T.Fatalf("after the move, the old host runs %q", left)
 	}
 	s.Run("e2fsck", "-fn", image.DiskPath(s.Path("home")))
-	s.Ask("a", "stop", "twin")
+	s.Ask("a", "stop", "twin", "--yes")
 	return regexp.MustCompile(`stopped for (\S+ s)`).FindStringSubmatch(said)[1]
 }
 

@@ -267,10 +267,10 @@ func (s *serverLife) cloneAndBreak(oldKernel string) {
 	if _, ok := s.Console("a", "twin").Await("Kernel panic", serverWait); !ok {
 		s.Fatalf("the damaged kernel does not panic")
 	}
-	s.Ask("a", "stop", "twin")
+	s.Ask("a", "stop", "twin", "--yes")
 	s.AskUntilAccepted("a", "set", "twin", "--append", address+" tandem.kernel=previous")
 	s.Ask("a", "start", "twin")
 	s.awaitGuest("twin", "test $(uname -r) = "+oldKernel)
 	s.T.Log("the clone is back on", oldKernel)
-	s.Ask("a", "stop", "twin")
+	s.Ask("a", "stop", "twin", "--yes")
 }

@@ -230,7 +230,7 @@ func (p *project) restart() {
 	p.check(v.Protected && v.Running == nil && len(v.Spec.Networks()) == 2 && v.Spec.Disks[2].IsEmpty() && v.Spec.Sizes[3] == 64<<20, "it runs with its new hardware")
 	p.edit("3 = {", "2 = {")
 
-	p.Ask("a", "stop", plantDB)
+	p.Ask("a", "stop", plantDB, "--yes")
 	p.check(p.apply("started after a stop by hand", inPlace).Protected, "it is protected")
 	p.add("power = false")
 	p.check(p.apply("off", inPlace).Off(), "it is off")

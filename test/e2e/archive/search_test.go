@@ -57,14 +57,14 @@ func TestArchiveSearch(t *testing.T) {
 	dropped := lab.InOwnSecond(func() { lab.Must(db.Ask("DEL orders")) })
 	c.Archived("w", "db", dropped.Until.Add(2*time.Second))
 	c.Archived("w", "web", dropped.Until)
-	c.Ask("a", "stop", "db")
-	c.Ask("a", "stop", "web")
+	c.Ask("a", "stop", "db", "--yes")
+	c.Ask("a", "stop", "web", "--yes")
 	c.Ask("a", "start", "web")
 	c.Until("the agent", lab.Patience, func() bool { return c.VM("a", "web").Agent != nil })
 	c.Archived("w", "web", time.Now())
 	changes = append(changes, lab.InOwnSecond(func() { c.Count("a", "web", "mkdir /note; sync; echo 1") }))
 	c.Archived("w", "web", time.Now())
-	c.Ask("a", "stop", "web")
+	c.Ask("a", "stop", "web", "--yes")
 
 	for _, how := range [][]string{nil, direct} {
 		var list []client.FileVersion

@@ -139,7 +139,7 @@ func TestBisectTrial(t *testing.T) {
 	c.Archived("w", "db", awaitCommits(c, k))
 	c.Must(k.end())
 	bad := time.Now()
-	c.Ask("a", "stop", "db")
+	c.Ask("a", "stop", "db", "--yes")
 	for i, dropped := range drops {
 		c.Bisects(dropped, "db", "--good", lab.TimeArgument(good), "--bad", lab.TimeArgument(bad), "--port", "5432", "--check", hasTable(fmt.Sprint("orders", i)))
 	}

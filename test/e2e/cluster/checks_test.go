@@ -143,7 +143,7 @@ func TestChecksStayAtHome(t *testing.T) {
 	// A pass ends with a reset, however seldom the check is made.
 	g.Ask("a", "set", "db", "--check", "http:8000/health,name=web,period=1h")
 	g.has()
-	g.Ask("a", "reset", "db")
+	g.Ask("a", "reset", "db", "--yes")
 	g.has("check-failing:db:web")
 }
 

@@ -139,7 +139,7 @@ func TestCluster(t *testing.T) {
 	l.Until("one copy", time.Minute, func() bool { v := l.VM(third, "web"); return v.Primary != nil && v.Backup == nil })
 	l.Ask(third, "stop", "web")
 	l.Until("stopped", time.Minute, func() bool { v := l.VM(third, "web"); return v.Status == "not protected: not running" })
-	l.Ask(third, "delete", "web")
+	l.Ask(third, "delete", "web", "--yes")
 	l.Until("deleted", time.Minute, func() bool { _, _, code := l.Try(third, "info", "web"); return code == 1 })
 }
 
@@ -183,7 +183,7 @@ func operate(l *lab.Lab, c *lab.Redis, free string) {
 	}
 	console.Expect("reconnecting to the VM")
 	console.Ask("echo console=$((40+2))", "console=42")
-	l.Ask(free, "reset", "web")
+	l.Ask(free, "reset", "web", "--yes")
 	console.Expect(lab.Ready)
 	console.In.Close()
 	_ = console.Cmd.Process.Signal(syscall.SIGTERM)

@@ -52,7 +52,7 @@ func TestImageTravels(t *testing.T) {
 	}
 	l.Ask("n1", "ft", "test-failover", "web", "--yes")
 	readsSeed()
-	l.Ask("n1", "stop", "web")
+	l.Ask("n1", "stop", "web", "--yes")
 	l.Until("off", time.Minute, func() bool { return l.VM("n1", "web").Status == "not protected: not running" })
 	l.Ask("n1", "start", "web")
 	readsSeed()

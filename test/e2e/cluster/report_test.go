@@ -104,7 +104,7 @@ var reportFaults = []struct {
 	{"a power cut at the backup", client.PauseBackupLost, func(l *lab.Lab, primary string, length time.Duration) {
 		powerCut(l, lab.OtherServer(primary), length)
 	}},
-	{"a reset", "", func(l *lab.Lab, _ string, _ time.Duration) { l.Ask("w", "reset", "db") }},
+	{"a reset", "", func(l *lab.Lab, _ string, _ time.Duration) { l.Ask("w", "reset", "db", "--yes") }},
 	{"restarts of the daemons", "", func(l *lab.Lab, _ string, _ time.Duration) {
 		l.RestartDaemon("a")
 		l.RestartDaemon("b")

@@ -89,7 +89,7 @@ func (s *sequence) urge(v client.VMInfo, again bool) {
 		s.change(v.Name, "template %s --undo", v.Name)
 	}
 	if again && runs(v) && (!v.FT || v.Protected) && s.unsure[v.Name] { // A disk may have been attached or detached by half.
-		s.change(v.Name, "stop %s --no-wait", v.Name)
+		s.change(v.Name, "stop %s --no-wait --yes", v.Name)
 		s.settle()
 	}
 	if s.vm = v.Name; !s.startVM() && again {
@@ -149,5 +149,5 @@ func (s *sequence) readSnapshot(snapshot *modelSnapshot) {
 	s.vm = vm
 	s.settle()
 	s.readDisks(vm)
-	s.change(vm, "stop %s --no-wait", vm) // A small machine has CPUs for only a few VMs.
+	s.change(vm, "stop %s --no-wait --yes", vm) // A small machine has CPUs for only a few VMs.
 }

@@ -41,7 +41,7 @@ type move struct {
 var moves = []move{
 	{"create", 3, "snapshot attach schedule stop", (*sequence).create},
 	{"start", 4, "snapshot migrate", (*sequence).startVM},
-	{"stop", 2, "template remove delete attach off", ofVM("stop %s --no-wait")},
+	{"stop", 2, "template remove delete attach off", ofVM("stop %s --no-wait --yes")},
 	{"template", 1, "clone clone remove", (*sequence).template},
 	{"migrate", 2, "attach restore", (*sequence).migrate},
 	{"attach", 3, "restore restore snapshot detach", (*sequence).attach},

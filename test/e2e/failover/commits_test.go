@@ -177,7 +177,7 @@ func TestLargeGuestKeepsItsCopies(t *testing.T) {
 	con.TypeLine("reboot")
 	con.Expect(lab.Ready)
 	lasts("a reboot")
-	c.Ask("a", "reset", "db")
+	c.Ask("a", "reset", "db", "--yes")
 	con.Expect(lab.Ready)
 	lasts("a reset")
 	c.Ask("a", "memory", "db", "512M", "--yes")

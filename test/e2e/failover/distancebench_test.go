@@ -116,7 +116,7 @@ func measureDistances(t *testing.T, img string, found figures) {
 	c.Ask("a", "ft", "disable", "db")
 	c.Until("the VM runs alone", time.Minute, func() bool { return c.VM("a", "db").Backup == nil })
 	b.commits("unprotected")
-	c.Ask("a", "stop", "db")
+	c.Ask("a", "stop", "db", "--yes")
 
 	c.Network = "none"
 	c.Start(lab.Witness, "store", "--listen", c.Address(lab.Witness)+":10809", "--dir", c.Path(lab.Witness, "state"))

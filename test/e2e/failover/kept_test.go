@@ -69,6 +69,6 @@ func TestKeptMemory(t *testing.T) {
 
 	evacuate(first)
 	l.Console(second, "db").Succeeds("md5sum -c /ram/sum")
-	l.Ask("w", "stop", "db")
+	l.Ask("w", "stop", "db", "--yes")
 	l.Until("the memory is freed", time.Minute, func() bool { return !keeps(first) && !keeps(second) })
 }

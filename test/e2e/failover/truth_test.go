@@ -149,7 +149,7 @@ func (s *realSite) do(a truth.Action) {
 	case truth.Start:
 		s.startVM()
 	case truth.Stop:
-		s.Ask("a", "stop", "db")
+		s.Ask("a", "stop", "db", "--yes")
 		s.Until("the VM is off", time.Minute, func() bool { return s.VM("a", "db").Off() })
 	case truth.Move:
 		out, diag, code := s.Try(primary, "migrate", "db", "--to", lab.OtherServer(primary))
@@ -165,7 +165,7 @@ func (s *realSite) do(a truth.Action) {
 			s.PowerOn(m)
 		}
 	case truth.Reboot:
-		s.Ask(primary, "reset", "db")
+		s.Ask(primary, "reset", "db", "--yes")
 	case truth.RestartDaemon:
 		s.restartDaemon(a.Machine)
 	case truth.Accept:

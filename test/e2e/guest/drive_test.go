@@ -89,7 +89,7 @@ func TestDrive(t *testing.T) {
 		}
 	}
 
-	l.Ask("n1", "stop", "web")
+	l.Ask("n1", "stop", "web", "--yes")
 	l.Until("off", time.Minute, func() bool { return l.VM("n1", "web").Status == "not protected: not running" })
 	l.Ask("n1", "disk", "attach", "web", disk, "--drive", "1")
 	l.Ask("n1", "start", "web")

@@ -41,7 +41,7 @@ func TestFlightRecorder(t *testing.T) {
 	c.Must(syscall.Kill(c.PID(primary, "db"), syscall.SIGKILL))
 	whole.Says(whole.File + " is complete")
 	c.Until("the recording continues", 3*time.Minute, func() bool { return strings.Count(c.Log(primary+"-record"), "recording from step") == 2 })
-	c.Ask(backup, "stop", "db")
+	c.Ask(backup, "stop", "db", "--yes")
 	whole.Says("the recording has ended: the VM was powered off; " + whole.File + ".2 has steps")
 	t.Log(c.Log(primary+"-record"), c.Log(backup+"-record"))
 

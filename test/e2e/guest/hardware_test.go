@@ -79,7 +79,7 @@ func TestFirmwareOnAllModels(t *testing.T) {
 				p := sit(t, "run", "--firmware", firmware, "--memory", "128M", "--network", "user,model=e1000e", "--record", log,
 					"--disk", disk+",bus="+buses[0], "--disk", lab.EmptyDisk(t, 1<<20)+",bus="+buses[1])
 				p.expect("address=10.77.0.2 driver=82574l")
-				p.types("\x01x")
+				p.types("\x01x\x01x")
 				p.leaves(0)
 				replays(t, log)
 			})

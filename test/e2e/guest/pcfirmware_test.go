@@ -52,7 +52,7 @@ func TestFirmwareReplay(t *testing.T) {
 			for _, text := range c.prints {
 				p.expect(text)
 			}
-			p.types("\x01x")
+			p.types("\x01x\x01x")
 			p.leaves(0)
 			replays(t, log, "--engine", "interpreter")
 		})
@@ -172,14 +172,14 @@ func TestVariablesInCluster(t *testing.T) {
 	if got := s.uuid(); got != uuid {
 		t.Errorf("the UUID was %q, and is %q after a restart", uuid, got)
 	}
-	c.Ask("a", "stop", "vm")
+	c.Ask("a", "stop", "vm", "--yes")
 	c.Until("the VM is off", time.Minute, func() bool { return !c.IsRunning("a", "vm") && !c.IsRunning("b", "vm") })
 	c.AskUntilAccepted("a", "clone", "vm", "copy", "--start", "--ft=false")
 	s = shell("copy")
 	if s.hasWord("fourth"); s.uuid() == uuid {
 		t.Errorf("the clone has the UUID of the original, %q", uuid)
 	}
-	c.Ask("a", "stop", "copy")
+	c.Ask("a", "stop", "copy", "--yes")
 
 	stored := func(vm, want, after string) {
 		t.Helper()

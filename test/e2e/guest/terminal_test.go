@@ -146,8 +146,8 @@ func TestTerminal(t *testing.T) {
 	p = sit(t, "run", img)
 	p.expect(lab.Ready)
 	p.cmd.Process.Signal(syscall.SIGTERM)
-	p.expect("not shut down")
-	p.leaves(1)
+	p.expect("the guest is shutting down")
+	p.leaves(0)
 
 	p = sit(t, "run", img)
 	p.expect(lab.Ready)

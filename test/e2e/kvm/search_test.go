@@ -48,7 +48,7 @@ func TestKVMSearch(t *testing.T) {
 	lab.Must(db.Ask("PING"))
 	dropped := lab.InOwnSecond(func() { lab.Must(db.Ask("DEL orders")) })
 	archived(dropped.Until.Add(2 * time.Second))
-	l.Ask("a", "stop", "web")
+	l.Ask("a", "stop", "web", "--yes")
 
 	var list []client.FileVersion
 	l.Must(json.Unmarshal([]byte(l.Ask("a", "archive", "versions", "web", "/note", "--format", "json")), &list))
@@ -113,7 +113,7 @@ func TestKVMArchive(t *testing.T) {
 	l.Crash(primary)
 	mark()
 	host := lab.OtherServer(primary)
-	l.Ask(host, "stop", "tiny")
+	l.Ask(host, "stop", "tiny", "--yes")
 	if list := l.Timeline(host, "tiny").Stretches; len(list) != 1 {
 		t.Errorf("the history has a gap: %+v", list)
 	}
@@ -121,6 +121,6 @@ func TestKVMArchive(t *testing.T) {
 		name := fmt.Sprint("past", i)
 		t.Log(l.Ask(host, "rewind", "tiny", "--to", lab.TimeArgument(moment), "--as", name))
 		goesOn(name)
-		l.Ask(host, "stop", name)
+		l.Ask(host, "stop", name, "--yes")
 	}
 }

@@ -100,11 +100,17 @@ func (rl *Relay) Find(ctx context.Context, vm string) (p Place, s *registry.Snap
 // AskCommand carries out an operator's command at the primary, wherever that runs, and records an event.
 func (rl *Relay) AskCommand(ctx context.Context, vm string, command Command) error {
 	p, s, c, err := rl.Find(ctx, vm)
-	if command != TestFailover && rl.reporter.AloneWith(vm, err) {
-		return rl.CommandHere(vm, command)
-	}
-	if err != nil {
+	alone := command != TestFailover && rl.reporter.AloneWith(vm, err)
+	if err != nil && !alone {
 		return err
+	}
+	if command == Reset {
+		if err := api.Gate(ctx, lossOfReset(s, vm, alone)...); err != nil {
+			return err
+		}
+	}
+	if alone {
+		return rl.CommandHere(vm, command)
 	}
 	switch command {
 	case TestFailover:
@@ -119,6 +125,15 @@ func (rl *Relay) AskCommand(ctx context.Context, vm string, command Command) err
 		rl.records.RecordRequestFor(ctx, c, vm, client.Event{Epoch: s.Claims[vm].Epoch, Cause: string(command), Text: string(command)})
 	}
 	return err
+}
+
+// lossOfReset assumes the worst of a VM whose records can't be read.
+func lossOfReset(s *registry.Snapshot, vm string, alone bool) []string {
+	if alone {
+		return []string{observe.UnflushedFiles(vm)}
+	}
+	v, _ := s.VM(vm)
+	return observe.LossOfPowerCut(s, v)
 }
 
 // testFailover records the request before it kills the primary, so that records.MarkPlanned finds it.

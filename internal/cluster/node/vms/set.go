@@ -167,7 +167,11 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 	v.Revision++
 	v.Told = time.Now().Unix()
 	was, asked := v.Spec, []client.Event{}
+	var unflushed []string
 	if q.Power != nil {
+		if !*q.Power {
+			unflushed = observe.LossOfPowerCut(s, v)
+		}
 		if *q.Power && !observe.IsThere(observe.InstanceOf(s, v).Primary) && s.Filling(v) == nil {
 			if _, err := ed.records.DiskHost(s, v); err != nil {
 				return client.VM{}, err
@@ -198,8 +202,8 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 	resized := q.CPUs != nil || q.Memory != nil
 	if resized || len(q.Settings) > 0 {
 		err := ed.changeSpec(ctx, s, &v, q)
-		if why, asks := client.Unconfirmed(err); asks { // The same yes would accept a loss of history.
-			err = client.AskForConfirmation("%s", strings.Join(append([]string{why}, lossOfHistory(v, was, time.Now())...), "; "))
+		if why, asks := client.Unconfirmed(err); asks { // The same yes would accept the other losses.
+			err = client.AskForConfirmation("%s", strings.Join(slices.Concat([]string{why}, unflushed, lossOfHistory(v, was, time.Now())), "; "))
 		}
 		if err != nil {
 			return client.VM{}, err
@@ -208,7 +212,7 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 	if q.Force {
 		ctx = api.Confirm(ctx)
 	}
-	if err := api.Gate(ctx, lossOfHistory(v, was, time.Now())...); err != nil {
+	if err := api.Gate(ctx, append(unflushed, lossOfHistory(v, was, time.Now())...)...); err != nil {
 		return client.VM{}, err
 	}
 	for _, e := range asked {
@@ -253,10 +257,10 @@ func (ed *Editor) Delete(ctx context.Context, name string, query url.Values) (st
 		return struct{}{}, api.Refuse("disks=%s: choose keep or delete", choice)
 	}
 	lost := disks.LossOfDeletion(doomed...)
-	if len(lost) > 0 && observe.IsOn(s, v) {
-		lost = append(lost, v.Name+" is running, and would be powered off")
+	if !v.Deleted {
+		lost = append(lost, "the definition of "+v.Name+" would be deleted, with its settings, addresses and secrets")
 	}
-	err = api.Gate(ctx, lost...)
+	err = api.Gate(ctx, append(lost, observe.LossOfPowerCut(s, v)...)...)
 	if err == nil && len(doomed) == 0 {
 		err = disks.WithdrawDiscards(ctx, c, s, v)
 	}

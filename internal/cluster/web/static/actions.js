@@ -93,7 +93,7 @@ const change = (v, q, what) => run(what, "PATCH", vmPath(v.name), q);
 async function stop(v) {
   if (await confirm({ title: `Stop ${v.name}?`, bad: true, yes: "Stop the VM",
     text: ["The VM is powered off immediately, as in a power cut. Data that the guest has not written to disk is lost.", "To let the guest stop cleanly, use Shut down instead."] }))
-    change(v, { power: false }, `${v.name} is being stopped`);
+    change(v, { power: false, force: true }, `${v.name} is being stopped`);
 }
 
 async function shutdown(v) {
@@ -103,7 +103,7 @@ async function shutdown(v) {
 
 async function reset(v) {
   if (await confirm({ title: `Reset ${v.name}?`, bad: true, yes: "Reset the VM", text: ["The guest reboots immediately. Data that it has not written to disk is lost."] }))
-    run(`${v.name} was reset`, "POST", vmPath(v.name, "/reset"));
+    run(`${v.name} was reset`, "POST", vmPath(v.name, "/reset?force=yes"));
 }
 
 async function unprotect(v) {
@@ -145,10 +145,10 @@ export const isReplicated = (disk) => /^replicated(:|,|$)/.test(disk);
 async function remove(v) {
   const replicated = v.spec.disks?.some(isReplicated);
   if (await confirm({ title: `Delete ${v.name}?`, bad: true, yes: "Delete the VM",
-    text: ["The VM is stopped immediately, and its definition and history are deleted.",
+    text: ["The VM is stopped as in a power cut, so a running guest loses what it has not written to disk. Its definition and history are deleted.",
       replicated ? "Its snapshots and shared disks are kept. Its replicated disks stay on the hosts, unless you delete them too." : "Its disks and snapshots are kept."],
     fields: replicated ? [h("label", { class: "check" }, h("input", { type: "checkbox", name: "disks", id: "ask-disks" }), "also delete its replicated disks, with all their data")] : [],
-    act: (q) => ask("DELETE", vmPath(v.name, q.disks ? "?disks=delete&force=yes" : "")) })) location.hash = "#/";
+    act: (q) => ask("DELETE", vmPath(v.name, q.disks ? "?disks=delete&force=yes" : "?force=yes")) })) location.hash = "#/";
 }
 
 async function size(v) {
