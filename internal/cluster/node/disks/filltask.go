@@ -29,10 +29,11 @@ import (
 type Fill struct {
 	filler *Filler
 
-	VM   client.VM   `json:"vm"`
-	Job  Filling     `json:"job"`
-	From map[int]int `json:"from,omitempty"` // see Filling.from
-	Live bool        `json:"live,omitempty"` // the source is a running VM, of which a temporary snapshot is taken
+	VM    client.VM   `json:"vm"`
+	Job   Filling     `json:"job"`
+	From  map[int]int `json:"from,omitempty"` // see Filling.from
+	Live  bool        `json:"live,omitempty"` // the source is a running VM, of which a temporary snapshot is taken
+	Taker taker       `json:"taker,omitzero"` // of the snapshot for that
 
 	// View is the record of the filling in etcd. While it shows work in progress, no daemon of any release starts the VM.
 	View   registry.Filling  `json:"view"`

@@ -10,7 +10,6 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/control"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/snapshot"
 )
@@ -42,8 +41,7 @@ func (fl *Filler) CloneRunning(ctx context.Context, v, old client.VM, f Filling,
 		if err := c.SaveSnapshotMark(ctx, registry.SnapshotMark{VM: old.Name, Snapshot: f.Snapshot, Clone: v.Name, CloneMade: v.Made}); err != nil {
 			return err
 		}
-		_, _, err = fl.relay.Send(ctx, old.Name, control.TakeSnapshot{Number: number})
-		return err
+		return fl.orderSnapshot(ctx, s, old, number, &w.Taker)
 	})
 }
 
@@ -51,7 +49,7 @@ func (w *Fill) awaitSnapshot(ctx context.Context, r *tasks.Run) error {
 	if err := w.publish(ctx); err != nil {
 		return err
 	}
-	at, err := w.filler.catalog.AwaitSnapshot(ctx, w.Job.Of, w.Job.Snapshot, r.Progress)
+	at, err := w.filler.awaitSnapshot(ctx, r, w.Job.Of, w.Job.Snapshot, &w.Taker)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,6 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/host/control"
 	"tandem/internal/host/snapshot"
 )
 
@@ -26,6 +25,7 @@ type snapshotting struct {
 	Number uint64 `json:"number"`
 	OffOn  string `json:"off_on,omitempty"` // the host that copies the disks, if the VM is off
 	Epoch  uint64 `json:"epoch"`
+	Taker  taker  `json:"taker,omitzero"`   // if the VM runs
 	Failed bool   `json:"failed,omitempty"` // the replica or daemon that took the snapshot has given up, and removed its files
 }
 
@@ -63,7 +63,7 @@ func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 	need := fl.snapshotNeed(ctx, s, v)
 	if v.Deleted || observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary) {
 		if err = r.Reserve(ctx, need); err == nil {
-			_, _, err = fl.relay.Send(ctx, w.VM, control.TakeSnapshot{Number: w.Number})
+			err = fl.orderSnapshot(ctx, s, v, w.Number, &w.Taker)
 		}
 		return err
 	}
@@ -115,7 +115,7 @@ func (w *snapshotting) take(ctx context.Context, r *tasks.Run) (err error) {
 	if err != nil {
 		return err
 	}
-	at, err := w.filler.catalog.AwaitSnapshot(ctx, w.VM, snapshot.Name(w.Number), r.Progress)
+	at, err := w.filler.awaitSnapshot(ctx, r, w.VM, snapshot.Name(w.Number), &w.Taker)
 	w.Failed = at.State == client.SnapshotFailed
 	if err == nil {
 		r.SetResult(at)

@@ -194,10 +194,16 @@ const unreportedTime = time.Minute
 // Locks returns the locks of a task that takes a snapshot of a VM. They exclude a second snapshot, which would abort the first.
 func Locks(vm string) registry.Locks { return registry.Locks{Changes: vm + "/snapshot", Reads: vm} }
 
-// AwaitSnapshot waits until a snapshot that was begun is whole.
-func (ct *Catalog) AwaitSnapshot(ctx context.Context, vm, name string, progress func(client.Progress)) (client.SnapshotInfo, error) {
+// AwaitSnapshot waits until a snapshot that was begun is whole. While no host reports the snapshot, it calls missing with the hosts that
+// have not answered, and ends if that fails.
+func (ct *Catalog) AwaitSnapshot(ctx context.Context, vm, name string, progress func(client.Progress), missing func(silent []client.Node) error) (client.SnapshotInfo, error) {
 	for known := time.Now(); time.Since(known) < unreportedTime; {
-		list, _ := ct.allSnapshots(ctx, vm)
+		list, silent, err := ct.snapshotsOfAll(ctx, vm)
+		if err == nil && !slices.ContainsFunc(list, func(s client.SnapshotInfo) bool { return s.Name == name }) {
+			if err := missing(silent); err != nil {
+				return client.SnapshotInfo{}, err
+			}
+		}
 		for _, s := range list {
 			switch {
 			case s.Name != name:
