@@ -95,7 +95,7 @@ type VerifyScheduleRequest struct {
 	Rate  uint64 `json:"rate,omitempty"` // bytes a second on each host
 }
 
-// Verification is the schedule by which a VM's replicated disks are verified, and the outcome.
+// Verification is the schedule by which a VM's disks and snapshots are verified, and the outcome.
 type Verification struct {
 	Every     int64      `json:"every_seconds"`        // 0 for never
 	Rate      uint64     `json:"rate"`                 // bytes a second on each host
@@ -103,9 +103,11 @@ type Verification struct {
 	Next      time.Time  `json:"next,omitzero"`
 	Newest    *VerifyRun `json:"newest,omitempty"`    // it may be in progress, or have been aborted
 	Completed *VerifyRun `json:"completed,omitempty"` // the last one that has read everything
+
+	Others time.Time `json:"others_verified,omitzero"` // the oldest of the last verifications of its snapshots, its idle disks and its disks on stores
 }
 
-// Verify starts a verification of a VM's replicated disks, and returns the state before it.
+// Verify starts a verification of a VM's disks and snapshots, and returns the state before it.
 func (c *Client) Verify(ctx context.Context, vm string, q VerifyRequest) (before Verification, err error) {
 	return before, c.call(ctx, "POST", "/vms/"+url.PathEscape(vm)+"/verify", q, &before)
 }
@@ -115,7 +117,7 @@ func (c *Client) StopVerifying(ctx context.Context, vm string) error {
 	return c.call(ctx, "DELETE", "/vms/"+url.PathEscape(vm)+"/verify", nil, nil)
 }
 
-// ScheduleVerifying changes how often a VM's replicated disks are verified.
+// ScheduleVerifying changes how often a VM's disks and snapshots are verified.
 func (c *Client) ScheduleVerifying(ctx context.Context, vm string, q VerifyScheduleRequest) (v Verification, err error) {
 	return v, c.call(ctx, "PUT", "/vms/"+url.PathEscape(vm)+"/verify-schedule", q, &v)
 }

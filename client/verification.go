@@ -5,6 +5,7 @@ package client
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -23,6 +24,10 @@ type VerifyRun struct {
 	Unresolved uint64            `json:"unresolved_sectors,omitempty"` // damaged or different, and not repaired
 	FirstSlot  int               `json:"first_unresolved_slot,omitempty"`
 	FirstByte  uint64            `json:"first_unresolved_byte,omitempty"`
+
+	// The fields above are about the replicated disks of a running VM. These are about its snapshots, its idle disks and its disks on stores.
+	Others int      `json:"other_copies,omitempty"` // that were verified
+	Damage []Damage `json:"damage,omitempty"`
 }
 
 // Same reports whether both describe the same run, perhaps at different times. Either may be nil.
@@ -33,9 +38,12 @@ func (r *VerifyRun) Same(other *VerifyRun) bool {
 // Err says why a run of a VM was aborted, or what it could not repair. It is nil while the run goes on.
 func (r *VerifyRun) Err(vm string) error {
 	var err error
+	left := slices.IndexFunc(r.Damage, func(d Damage) bool { return !d.Repaired })
 	switch {
 	case r.Error != "":
 		err = fmt.Errorf("the verification was aborted: %s; run the command again", r.Error)
+	case r.Unresolved == 0 && left >= 0:
+		err = fmt.Errorf("%s, and no sound copy could repair it: 'tandem info %s' says what to do", r.Damage[left].Summary(), vm)
 	case r.Running || r.Unresolved == 0:
 		return nil
 	default:

@@ -22,7 +22,7 @@ func verifyDiskCommand() *cobra.Command {
 	var leave, cancel bool
 	var rate, use string
 	var every time.Duration
-	c := asking("verify NAME", "Compare the copies of a running VM's replicated disks, and repair damage", 1, 1, "the name of a VM",
+	c := asking("verify NAME", "Check a VM's disks and snapshots against their checksums, and repair damage", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			daemon, vm, scheduling := a.client(), list[0], c.Flags().Changed("every")
 			bytes, err := parseRate(rate)
@@ -60,7 +60,9 @@ func verifyDiskCommand() *cobra.Command {
 		})
 	c.Long = "Each host reads its copy while the guest runs, and checks it against its own checksums and the other copies. Damaged\n" +
 		"sectors are rewritten from a copy that is right, or else from the VM's archive. Where the checksums can't tell what is\n" +
-		"right, nothing is changed, the exit code is 1, and --use lets you choose. Every VM is also verified every 30 days;\ntandem info shows the result."
+		"right, nothing is changed, the exit code is 1, and --use lets you choose.\n\n" +
+		"The command also reads the VM's snapshots, its disks on a store, and its disks while it is off or a template. All of that\n" +
+		"is verified every 30 days too; tandem info shows the result."
 	c.Example = "  tandem disk verify db\n  tandem disk verify db --use b\n  tandem disk verify db --every 7d --rate 20M"
 	c.Flags().StringVar(&rate, "rate", "", "bytes that each host reads in a second, with K, M or G; default: that of the schedule, which is 64M at first")
 	c.Flags().StringVar(&use, "use", "", "host whose copy overwrites the others where the checksums can't tell which is right")
@@ -87,6 +89,7 @@ func verifyProgress(run *client.VerifyRun) string {
 
 func tellVerified(w io.Writer, run *client.VerifyRun) {
 	switch {
+	case run.Copies == 0:
 	case run.Copies == 1:
 		fmt.Fprintf(w, "Checked %s against its checksums. The VM has no backup, so there is no other copy to compare with.\n", size(int64(run.Total)))
 	case len(run.Repaired) == 0 && run.Unresolved == 0:
@@ -96,6 +99,12 @@ func tellVerified(w io.Writer, run *client.VerifyRun) {
 	}
 	for _, host := range slices.Sorted(maps.Keys(run.Repaired)) {
 		fmt.Fprintf(w, "Damaged sectors on %s: %d, all repaired. Check that host's drives.\n", host, run.Repaired[host])
+	}
+	if run.Others > 0 {
+		fmt.Fprintf(w, "Copies of snapshots, idle disks and disks on stores that were read: %d, of which %d were sound.\n", run.Others, run.Others-len(run.Damage))
+	}
+	for _, d := range run.Damage {
+		fmt.Fprintf(w, "Found that %s.\n", d)
 	}
 }
 
@@ -108,6 +117,12 @@ func verificationLine(v *client.Verification) string {
 			repaired += sectors
 		}
 		parts[0] = fmt.Sprintf("verified at %s: %d sectors repaired, %d unresolved", last.Ended.Local().Format(time.DateTime), repaired, last.Unresolved)
+	}
+	if !v.Others.IsZero() {
+		if v.Completed == nil {
+			parts = nil
+		}
+		parts = append(parts, "snapshots, idle disks and stores verified at "+v.Others.Local().Format(time.DateTime))
 	}
 	switch {
 	case v.Newest != nil && v.Newest.Running:

@@ -272,6 +272,20 @@
         "dry_run": {"type":"boolean","description":"create nothing; the response is a VM whose primary shows where it would start now"}
         "spec": {"$ref":"#/components/schemas/Spec"}
         "from_image": {"items":{"type":"string","enum":["cpus","memory","check_commands"]},"type":"array","description":"FromImage lists those of cpus and memory that are only defaults, which the image's hardware replaces. With check_commands, the image's checks are added to those of the spec."}
+    Damage:
+      type: object
+      description: "Damage is what a verification has found in one copy of a disk or a snapshot."
+      required: ["kind","name","where"]
+      properties:
+        "kind": {"type":"string","enum":["disk","snapshot","store","disk","snapshot","store"]}
+        "vm": {"type":"string"}
+        "name": {"type":"string","description":"the disk's address, the snapshot's name or the export"}
+        "where": {"type":"string","description":"the host, or the store's address"}
+        "found": {"type":"string","format":"date-time"}
+        "repaired": {"type":"boolean","description":"completely, from another host"}
+        "sectors": {"type":"integer","format":"int64","description":"of a disk"}
+        "first_byte": {"type":"integer","format":"int64"}
+        "detail": {"type":"string"}
     DeadRequest:
       type: object
       description: "DeadRequest confirms that machines are off, and asks for all the steps that let their VMs continue."
@@ -1334,7 +1348,7 @@
         "incidents": {"items":{"$ref":"#/components/schemas/Incident"},"type":"array"}
     Verification:
       type: object
-      description: "Verification is the schedule by which a VM's replicated disks are verified, and the outcome."
+      description: "Verification is the schedule by which a VM's disks and snapshots are verified, and the outcome."
       required: ["every_seconds","rate"]
       properties:
         "every_seconds": {"type":"integer","format":"int64","description":"0 for never"}
@@ -1343,6 +1357,7 @@
         "next": {"type":"string","format":"date-time"}
         "newest": {"$ref":"#/components/schemas/VerifyRun","description":"it may be in progress, or have been aborted"}
         "completed": {"$ref":"#/components/schemas/VerifyRun","description":"the last one that has read everything"}
+        "others_verified": {"type":"string","format":"date-time","description":"the oldest of the last verifications of its snapshots, its idle disks and its disks on stores"}
     VerifyRequest:
       type: object
       description: "VerifyRequest starts a verification."
@@ -1366,6 +1381,8 @@
         "unresolved_sectors": {"type":"integer","format":"int64","description":"damaged or different, and not repaired"}
         "first_unresolved_slot": {"type":"integer"}
         "first_unresolved_byte": {"type":"integer","format":"int64"}
+        "other_copies": {"type":"integer","description":"The fields above are about the replicated disks of a running VM. These are about its snapshots, its idle disks and its disks on stores."}
+        "damage": {"items":{"$ref":"#/components/schemas/Damage"},"type":"array"}
     VerifyScheduleRequest:
       type: object
       description: "VerifyScheduleRequest says how often a VM's disks are verified without a request."

@@ -2,7 +2,16 @@
 
 package condition
 
-import "tandem/internal/cluster/notify"
+import (
+	"tandem/client"
+	"tandem/internal/cluster/notify"
+)
+
+// These variants of DataDamaged are kinds of data.
+const (
+	DamagedSnapshot = Variant(client.SnapshotData)
+	DamagedOnStore  = Variant(client.StoreData)
+)
 
 // These conditions are about a VM's disks and snapshots.
 var (
@@ -33,6 +42,29 @@ var (
 		Means:  "The last verification has repaired sectors on one host, whose drive may be failing. This ends with a verification that finds none.",
 		Remedy: "Check the drives of {host}, and then run tandem disk verify {vm} again.",
 		Guide:  "data/disks.md#damaged-data", Commands: []string{seeDmesg, "tandem disk verify VM  # after the repair"}})
+	DataDamaged = dataKinds.declare("data-damaged", Meaning{Severity: warning, Message: notify.Attention,
+		Means:  "A snapshot, an idle disk or a disk on a store does not match its checksums, and no sound copy has repaired it. The damaged data can't be read.",
+		Remedy: "Check the drives of {place}. Bring back a host that has another copy and run tandem disk verify {vm}, or restore {vm} from a snapshot or its archive.",
+		Variants: Variants{
+			DamagedSnapshot: "Check the drives of {place}. Bring back a host that has another copy and run tandem disk verify {vm}, or delete the snapshot {name}.",
+			DamagedOnStore:  "Check the drives of the store {place}, and restore {vm} from a snapshot or its archive, or overwrite the damaged files in the guest."},
+		Guide: "data/disks.md#damaged-data", Commands: []string{"tandem disk verify VM  # what is damaged now"}})
+	DataRepaired = dataKinds.declare("data-repaired", Meaning{Severity: warning, Message: notify.Attention,
+		Means:  "A snapshot or an idle disk was damaged on one host, whose drive may be failing, and is repaired. This ends with a verification that finds no damage there.",
+		Remedy: "Check the drives of {place}, and then run tandem disk verify {vm} again.",
+		Guide:  "data/disks.md#damaged-data", Commands: []string{seeDmesg, "tandem disk verify VM  # after the repair"}})
+	LeftoverDamaged = dataKinds.declare("leftover-damaged", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "A verification has found damage in a disk or a snapshot that belongs to no VM of this cluster.",
+		Remedy: "Check the drives of {place}. Restore {name} if somebody still needs it, and otherwise delete it.",
+		Guide:  "data/disks.md#damaged-data", Commands: []string{seeDmesg, "tandem disk list  # the disks that no VM uses"}})
+	StoreUnchecked = dataKinds.declare("store-unchecked", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "A store can't keep the checksums of a disk, so it would not notice damage.",
+		Remedy: "Make room in the store's state directory, or make that writable. The store then adds the checksums by itself.",
+		Guide:  "data/shared-storage.md#damaged-data", Commands: []string{"journalctl -u tandem-store  # on the store's machine"}})
+	DriveFull = dataKinds.declare("drive-full", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "The drive that holds a machine's state directory is full. Its daemon lives on a small reserve, and then leaves the cluster until there is room. Its VMs keep running.",
+		Remedy: "Free space in /var/lib/tandem on {subject}, or elsewhere on that drive. The daemon then continues by itself.",
+		Guide:  "data/disks.md#if-a-drive-is-full", Commands: []string{seeSpace}})
 	SnapshotFailed = dataKinds.declare("snapshot-failed", Meaning{Severity: warning, Message: notify.SnapshotFailed,
 		Means:  "The last scheduled snapshot has failed.",
 		Remedy: "Remove the cause, and run tandem snapshot create {vm}.",

@@ -41,11 +41,12 @@ func ComponentRule(components []client.Component) (list []condition.Finding) {
 
 // clusterConditions lists the conditions that are about no single VM.
 func (sv Survey) clusterConditions(v *View, voters []string) client.Conditions {
-	found := slices.Concat(ComponentRule(v.Components), sv.spaceRule(v), sv.lossRule(), sv.expiryRules(), sv.targetRule(), sv.pulseRule(v), sv.fenceRule(), sv.orderRules(), sv.upgradeRule(), sv.releaseRule(), sv.rotationRule())
+	found := slices.Concat(ComponentRule(v.Components), sv.spaceRule(v), damageRule("", observe.LeftoverDamage(sv.snapshot)), sv.uncheckedRule(), sv.lossRule(), sv.expiryRules(), sv.targetRule(), sv.pulseRule(v), sv.fenceRule(), sv.orderRules(), sv.upgradeRule(), sv.releaseRule(), sv.rotationRule())
 	for _, h := range sv.nodes {
 		if !slices.ContainsFunc(found, func(f condition.Finding) bool { return f.Kind == condition.SplitBrain }) {
 			found = append(found, SplitRule(sv.snapshot.Alive[h.Name].Health)...)
 		}
+		found = append(found, FullRule(sv.snapshot.Alive[h.Name].Health)...)
 		host := client.Subject(client.KindHost, h.Name)
 		switch state, needs := sv.Maintenance(h, voters); state {
 		case client.MaintenanceEntering:
@@ -67,6 +68,14 @@ func SplitRule(r *registry.Report) []condition.Finding {
 		return nil
 	}
 	return []condition.Finding{{Kind: condition.SplitBrain, Summary: "there is a second cluster with the same VMs", Evidence: r.Split}}
+}
+
+// FullRule finds the machines that have told a server that their drive is full. The report may be nil.
+func FullRule(r *registry.Report) (list []condition.Finding) {
+	for _, machine := range cmp.Or(r, &registry.Report{}).Full {
+		list = append(list, condition.Finding{Kind: condition.DriveFull, Subject: machine, Summary: "the drive of " + machine + " is full", Evidence: "it has no space left for its state directory"})
+	}
+	return list
 }
 
 // rotationRule announces the rotation that ends an upgrade.

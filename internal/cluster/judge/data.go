@@ -44,7 +44,7 @@ func dataRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
 	if v := cmp.Or(i.Verification, &client.Verification{}).Completed; v != nil && v.Unresolved > 0 {
 		add(condition.DiskDamaged, fmt.Sprintf("%d sectors of its disks are damaged or differ between the hosts", v.Unresolved), "")
 	}
-	list = append(list, repairRule(i)...)
+	list = slices.Concat(list, repairRule(i), damageRule(i.Name, f.damage))
 	if i.Schedule != nil && i.Schedule.Trouble != "" {
 		add(condition.SnapshotFailed, "its last scheduled snapshot has failed", i.Schedule.Trouble)
 	}

@@ -10,6 +10,7 @@ import (
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/evidence"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
@@ -68,6 +69,8 @@ func (n *Node) newControllers() *controllers {
 		{Name: "times", Wakes: on(changed), Every: second, Pass: cs.connected(presence.NewFollower(n.local, n.records, n.peers).Keep)},
 		{Name: "voters", Wakes: on(&n.member.Connected), Every: second, Pass: observing(n.member.CheckVoters)},
 		{Name: "roll call", Wakes: on(&n.member.Connected), Every: second, Pass: n.forks.CallRoll},
+		{Name: "room", Every: tick, Pass: observing(n.member.WatchRoom)},
+		{Name: "full drive", Every: second, Pass: observing(n.member.TellFull)},
 		{Name: "keyring", Wakes: on(changed), Every: second, Pass: n.member.SaveRecords},
 		{Name: "guard", Every: second, Pass: cs.connected(n.member.SaveProgress)},
 		{Name: "certificates", Wakes: on(changed), Every: 2 * second, Pass: n.member.KeepCertificates},
@@ -121,6 +124,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "deleted snapshots", Wakes: on(&n.local.Kicks), Every: rarely, Pass: cs.trying(n.catalog.SweepSnapshots)},
 		{Name: "snapshot copies", Every: snapshots.ScanEvery, Pass: cs.trying(n.transfer.NewCopier())},
 		{Name: "snapshot checksums", Every: snapshots.SealEvery, Pass: cs.trying(n.transfer.SealOld)},
+		{Name: "idle data", Every: disks.ScrubEvery, Pass: cs.viewing(n.storage.Scrub)},
 		{Name: "evacuation", Every: snapshots.ScanEvery, Pass: cs.trying(n.storage.NewEvacuator())},
 	}) {
 		c.Pass = cs.onServer(c.Pass)

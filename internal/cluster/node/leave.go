@@ -5,6 +5,9 @@ package node
 import (
 	"context"
 	"path/filepath"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
 
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
@@ -15,19 +18,41 @@ import (
 // A host leaves its cluster by setting aside the files that make it a member. Its disks and snapshots stay. The daemon's parts
 // assume that a membership lasts, so the files are moved between two runs of the daemon.
 
-// Serve runs a daemon until ctx ends, and runs it again whenever the host leaves its cluster.
+// Serve runs a daemon until ctx ends, and runs it again whenever the host leaves its cluster, or has room again.
 func Serve(ctx context.Context, opt local.Options) error {
 	for {
-		n, err := New(opt)
-		if err != nil {
+		leaves, err := serveOnce(ctx, opt)
+		switch {
+		case ctx.Err() != nil:
+			return err
+		case local.IsFull(err):
+			awaitRoom(ctx, opt, err)
+		case !leaves:
 			return err
 		}
-		run, end := context.WithCancel(ctx)
-		n.restart = end
-		err = n.Run(run)
-		end()
-		if ctx.Err() != nil || !n.leaving.Load() {
-			return err
+	}
+}
+
+func serveOnce(ctx context.Context, opt local.Options) (leaves bool, _ error) {
+	n, err := New(opt)
+	if err != nil {
+		return false, err
+	}
+	run, end := context.WithCancel(ctx)
+	defer end()
+	n.restart = end
+	err = n.Run(run)
+	return n.leaving.Load(), err
+}
+
+// awaitRoom waits after a run that could not write one of its own files.
+func awaitRoom(ctx context.Context, opt local.Options, cause error) {
+	opt.Log.Error("a drive is full: free some space there, and the daemon continues by itself", "err", cause)
+	for again := time.Now().Add(5 * time.Second); ctx.Err() == nil && (time.Now().Before(again) || !local.CanStartEtcd(opt.State)); {
+		_, _ = daemon.SdNotify(false, daemon.SdNotifyReady+"\n"+daemon.SdNotifyWatchdog) // systemd notices a failure by itself
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Second):
 		}
 	}
 }

@@ -180,7 +180,7 @@ func New(opt local.Options) (*Node, error) {
 	n.scheduler = snapshots.NewScheduler(lh, rc, n.catalog, n.filler.TakeScheduled)
 	n.changer = hardware.NewChanger(lh, rc, n.relay, n.filler.Prepare)
 	n.drives = disks.NewDrives(rc, n.relay, n.filler, n.changer)
-	n.verifier = disks.NewVerifier(lh, rc, n.table, n.relay, n.tasks)
+	n.verifier = disks.NewVerifier(lh, rc, n.table, n.relay, n.storage, n.tasks)
 	forVMs := vms.Parts{Local: lh, Records: rc, Cache: n.cache, Finder: n.finder, Reporter: n.reporter, Sampler: n.sampler, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Scheduler: n.scheduler, Filler: n.filler, Changer: n.changer, Room: n.tasks.Room}
 	n.creator, n.editor = vms.NewCreator(forVMs), vms.NewEditor(forVMs)
@@ -205,7 +205,7 @@ func New(opt local.Options) (*Node, error) {
 func (n *Node) TaskKinds() []client.TaskKind { return n.tasks.Kinds() }
 
 // Run serves until ctx ends. VMs run on after it.
-func (n *Node) Run(ctx context.Context) error {
+func (n *Node) Run(ctx context.Context) (failure error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer n.local.Wait()
 	defer cancel()
@@ -271,7 +271,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	daemon.SdNotify(false, daemon.SdNotifyReady)
 	defer func() {
-		if !n.leaving.Load() {
+		if !n.leaving.Load() && !local.IsFull(failure) {
 			_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping) // the daemon ends in any case
 		}
 	}()

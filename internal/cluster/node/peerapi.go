@@ -43,6 +43,8 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"POST vms/{name}/disk-job":                   api.Answer(api.NamedWithBody(n.filler.DiskJobForPeer)),
 		"POST vms/{name}/fetch-disks":                api.Answer(api.NamedWithBody(n.storage.FetchDisks)),
 		"GET vms/{name}/disks":                       n.storage.ServeDiskStream,
+		"GET vms/{name}/disk-piece":                  n.storage.ServeDiskPiece,
+		"POST vms/{name}/verify-idle":                api.Answer(api.NamedWithBody(n.storage.VerifyIdle)),
 		"GET vms/{name}/archive":                     api.Answer(api.NamedWithQuery(n.archives.Timeline)),
 		"POST archives/{name}/confirm":               api.Answer(retrying(api.NamedWithBody(n.archives.Confirm))),
 		"GET " + entrance.PeerRoute:                  n.entrance.Serve,

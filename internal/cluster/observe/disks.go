@@ -134,13 +134,24 @@ const (
 	VerifyAgain = time.Hour
 )
 
-// VerificationOf describes the verification of a VM; nil if it has no replicated disk.
+// VerificationOf describes the verification of a VM; nil if none of its disks can have checksums.
 func VerificationOf(s *registry.Snapshot, v client.VM) *client.Verification {
-	if len(specs.ReplicatedDisks(v.Spec)) == 0 {
+	if len(specs.ReplicatedDisks(v.Spec))+len(specs.StoreDisks(v.Spec))+len(v.Detached) == 0 {
 		return nil
 	}
+	info := VerifyPlanOf(s, v)
+	for _, st := range s.Storage {
+		if at := st.Verified[v.Name]; !at.IsZero() && (info.Others.IsZero() || at.Before(info.Others)) {
+			info.Others = at
+		}
+	}
+	return &info
+}
+
+// VerifyPlanOf returns the schedule of a VM's verifications, and its primary's runs. The zero VM has the default schedule.
+func VerifyPlanOf(s *registry.Snapshot, v client.VM) client.Verification {
 	r := s.Verification(v)
-	info := &client.Verification{Rate: cmp.Or(r.Rate, checksum.DefaultVerifyRate), Newest: r.Newest, Completed: r.Completed,
+	info := client.Verification{Rate: cmp.Or(r.Rate, checksum.DefaultVerifyRate), Newest: r.Newest, Completed: r.Completed,
 		IsDefault: r.Every == 0 && !r.Never && r.Rate == 0}
 	if !r.Never {
 		info.Every, info.Next = cmp.Or(r.Every, int64(defaultVerifyEvery/time.Second)), r.Next

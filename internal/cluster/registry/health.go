@@ -24,6 +24,11 @@ type Report struct {
 	Stores map[string]Space `json:"stores,omitempty"` // by address, for the stores that answer and report their space
 	Lossy  map[string]bool  `json:"lossy,omitempty"`  // by the name of each link that it has measured: whether that loses packets
 
+	Full []string `json:"full,omitempty"` // the machines that say that the drive of their state directory is full
+
+	Damage    []client.Damage   `json:"damage,omitempty"`    // that the stores have last reported
+	Unchecked map[string]string `json:"unchecked,omitempty"` // by STORE/EXPORT: why it has no checksums
+
 	Order FenceOrder `json:"fence_order,omitzero"`
 }
 

@@ -18,6 +18,10 @@ type Storage struct {
 	VMs  map[string]DiskFiles `json:"vms,omitempty"` // by name, including VMs that were deleted
 
 	Checked map[string]string `json:"checked,omitempty"` // by VM: the ID of the newest Fork that its copies were compared with
+
+	// These describe the host's own verifications of its snapshots and idle disks.
+	Damage   []client.Damage      `json:"damage,omitempty"`
+	Verified map[string]time.Time `json:"verified,omitempty"` // by VM: the oldest of the last ones
 }
 
 // DiskFiles are one host's copies of the replicated disks of one VM.

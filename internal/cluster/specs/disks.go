@@ -180,3 +180,13 @@ func AddressIn(v client.VM, slot int) string {
 	}
 	return v.Spec.Disks[slot].Address()
 }
+
+// StoreDisks returns the addresses of a VM's disks that are on NBD servers.
+func StoreDisks(s client.Spec) (list []string) {
+	for _, disk := range s.Disks {
+		if nbd.IsURL(disk.Address()) {
+			list = append(list, disk.Address())
+		}
+	}
+	return list
+}

@@ -84,7 +84,7 @@ type intents struct {
 
 // loadIntents opens the bitmap of a disk, whose files have names that begin with base.
 func loadIntents(base string, disk *File) (*intents, error) {
-	f, err := os.OpenFile(base+IntentsSuffix, os.O_RDWR|os.O_CREATE|untrusted, 0o600)
+	f, err := os.OpenFile(base+IntentsSuffix, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ func sumsPlace(off uint64) int64 { return int64(sumsOffset + off/checksum.Sector
 
 // openSums opens the checksums of a disk, and forgets those that its bitmap does not vouch for.
 func openSums(path string, t *intents) (*sums, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|untrusted, 0o600)
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -124,7 +124,7 @@ const smallDisks = 1 << 30
 
 func (p *patching) compareRunning(ctx context.Context, s *registry.Snapshot, v client.VM, j *rewind.Job) ([]history.Extent, error) {
 	differ, err := p.comparePresent(ctx, j, authorOf(s, v).Run)
-	p.w.Result.Unread = !isKnownDamaged(s.Verification(v)) && !hasSmallDisks(v, j)
+	p.w.Result.Unread = !isKnownDamaged(s, v) && !hasSmallDisks(v, j)
 	if err != nil || p.w.Result.Unread {
 		return differ, err
 	}
@@ -134,8 +134,9 @@ func (p *patching) compareRunning(ctx context.Context, s *registry.Snapshot, v c
 	return all.List(), err
 }
 
-func isKnownDamaged(r registry.Verification) bool {
-	return r.Newest != nil && r.Newest.Unresolved > 0 || r.Completed != nil && r.Completed.Unresolved > 0
+func isKnownDamaged(s *registry.Snapshot, v client.VM) bool {
+	r, inDisk := s.Verification(v), func(d client.Damage) bool { return d.Kind != client.SnapshotData && !d.Repaired }
+	return slices.ContainsFunc(observe.DamageOf(s, v), inDisk) || r.Newest != nil && r.Newest.Unresolved > 0 || r.Completed != nil && r.Completed.Unresolved > 0
 }
 
 func hasSmallDisks(v client.VM, j *rewind.Job) bool {

@@ -81,6 +81,7 @@ type Storage struct {
 	transfer *snapshots.Transfer
 	tasks    *tasks.Runner
 
+	scrubbed *scrubRecord
 	recalled sync.Map // by VM: a *forkOnDisk
 
 	// Only the controller of the replicas uses these fields.
@@ -91,7 +92,7 @@ type Storage struct {
 
 // NewStorage connects a Storage to the parts that it uses.
 func NewStorage(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, transfer *snapshots.Transfer, rn *tasks.Runner) *Storage {
-	sg := &Storage{local: lh, records: rc, peers: ps, table: table, transfer: transfer, tasks: rn}
+	sg := &Storage{local: lh, records: rc, peers: ps, table: table, transfer: transfer, tasks: rn, scrubbed: loadScrubRecord(lh.State)}
 	rn.Register(client.TaskDiskCopy, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &diskCopying{storage: sg} }})
 	return sg
 }
@@ -150,6 +151,7 @@ func (sg *Storage) scan() registry.Storage {
 	local.NoteDrive(sg.local.State)
 	root, _ := filepath.Abs(filepath.Join(sg.local.State, local.DisksDir))
 	st := registry.Storage{Dir: root, Checked: sg.loadChecked()}
+	st.Damage, st.Verified = sg.scrubbed.report()
 	space := sg.local.System.Space(root)
 	st.Size, st.Free = space.Size, space.Free>>20<<20
 	entries, _ := os.ReadDir(root)
@@ -227,7 +229,8 @@ func nearlySame(a, b registry.Storage) bool {
 
 // sameDisks compares two reports, apart from the space that is used and free.
 func sameDisks(a, b registry.Storage) bool {
-	return maps.Equal(a.Checked, b.Checked) && maps.EqualFunc(a.VMs, b.VMs, func(x, y registry.DiskFiles) bool {
+	sameFindings := slices.Equal(a.Damage, b.Damage) && maps.Equal(a.Verified, b.Verified)
+	return sameFindings && maps.Equal(a.Checked, b.Checked) && maps.EqualFunc(a.VMs, b.VMs, func(x, y registry.DiskFiles) bool {
 		return x.Incomplete == y.Incomplete && x.Written.Equal(y.Written) && slices.Equal(x.Claims, y.Claims) &&
 			maps.EqualFunc(x.Disks, y.Disks, func(d, e registry.DiskFile) bool { return d.Size == e.Size && d.Open == e.Open })
 	})

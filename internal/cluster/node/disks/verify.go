@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -29,26 +30,27 @@ import (
 // The primary of a VM verifies its replicated disks (package replica). Its daemon starts that when it is
 // due, and copies the progress and the outcome to etcd, where every host finds them.
 
-// Verifier starts verifications of replicated disks, and records their outcome.
+// Verifier starts verifications, and records their outcome.
 type Verifier struct {
 	local   *local.Host
 	records *records.Records
 	table   *processes.Table
 	relay   *relay.Relay
+	storage *Storage
 	tasks   *tasks.Runner
 }
 
 // NewVerifier connects a Verifier to the parts that it uses.
-func NewVerifier(lh *local.Host, rc *records.Records, table *processes.Table, rl *relay.Relay, rn *tasks.Runner) *Verifier {
-	vf := &Verifier{local: lh, records: rc, table: table, relay: rl, tasks: rn}
+func NewVerifier(lh *local.Host, rc *records.Records, table *processes.Table, rl *relay.Relay, sg *Storage, rn *tasks.Runner) *Verifier {
+	vf := &Verifier{local: lh, records: rc, table: table, relay: rl, storage: sg, tasks: rn}
 	rn.Register(client.TaskDiskVerify, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &verifying{verifier: vf} }})
 	return vf
 }
 
-func checkVerifiable(v client.VM, rate uint64) error {
+func checkVerifiable(s *registry.Snapshot, v client.VM, rate uint64) error {
 	switch {
-	case len(specs.ReplicatedDisks(v.Spec)) == 0:
-		return api.Refuse("%s has no replicated disk, so there are no copies to compare", v.Name)
+	case observe.VerificationOf(s, v) == nil:
+		return api.Refuse("%s has no disk with checksums: only replicated disks and those on a tandem store have them", v.Name)
 	case rate != 0 && (rate < checksum.LeastVerifyRate || rate > 1<<40):
 		return api.Refuse("a rate of %d bytes a second: choose 64K to 1T", rate)
 	}
@@ -59,7 +61,7 @@ func checkVerifiable(v client.VM, rate uint64) error {
 func (vf *Verifier) Start(ctx context.Context, name string, q client.VerifyRequest) (*client.Verification, error) {
 	_, s, v, err := vf.records.LoadVM(ctx, name)
 	if err == nil {
-		err = checkVerifiable(v, q.Rate)
+		err = checkVerifiable(s, v, q.Rate)
 	}
 	if err != nil {
 		return nil, err
@@ -77,7 +79,17 @@ func (vf *Verifier) Start(ctx context.Context, name string, q client.VerifyReque
 		o.Prefer = c.Token
 		asked.Text += ", and use the copy on " + q.Use + " where in doubt"
 	}
-	return before, vf.begin(ctx, v, before.Newest, o.Prefer != "", func(ctx context.Context) error { return vf.relay.Request(ctx, name, o, asked) })
+	runs := observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary)
+	w := &verifying{Before: before.Newest, Rate: o.Rate, IdleOnly: !runs || len(specs.ReplicatedDisks(v.Spec)) == 0}
+	if w.IdleOnly && q.Use != "" {
+		return nil, api.Refuse("--use chooses between the copies of replicated disks, and %s is using none", v.Name)
+	}
+	return before, vf.begin(ctx, v, w, o.Prefer != "", func(ctx context.Context) error {
+		if w.IdleOnly {
+			return nil
+		}
+		return vf.relay.Request(ctx, name, o, asked)
+	})
 }
 
 // Stop aborts a verification.
@@ -89,7 +101,7 @@ func (vf *Verifier) Stop(ctx context.Context, name string) (struct{}, error) {
 func (vf *Verifier) SetSchedule(ctx context.Context, name string, q client.VerifyScheduleRequest) (*client.Verification, error) {
 	c, s, v, err := vf.records.LoadVM(ctx, name)
 	if err == nil {
-		err = checkVerifiable(v, q.Rate)
+		err = checkVerifiable(s, v, q.Rate)
 	}
 	if err != nil {
 		return nil, err
@@ -121,13 +133,13 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 	for _, v := range s.VMs {
 		p, runs := vf.table.ReplicaOf(v.Name)
 		plan := observe.VerificationOf(s, v)
-		if plan == nil || !runs || p.Token != s.Claims[v.Name].Owner {
+		if len(specs.ReplicatedDisks(v.Spec)) == 0 || !runs || p.Token != s.Claims[v.Name].Owner {
 			continue
 		}
 		_, waits := tasks.InTheWay(s, registry.Locks{Reads: v.Name})
 		settled := p.Status.State == control.Protected || p.Status.State == control.Solo && !v.FT
 		ready := !busy && !waits && settled
-		next, due := nextVerification(s.Verification(v), plan, runOf(s, p), ready, now.UTC())
+		next, due := nextVerification(hastened(s, v, now.UTC()), plan, runOf(s, p), ready, now.UTC())
 		if reflect.DeepEqual(next, s.Verification(v)) {
 			continue
 		}
@@ -139,12 +151,28 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 		o := control.VerifyDisks{Rate: plan.Rate}
 		vf.local.Go(func() {
 			order := func(context.Context) error { return vf.relay.OrderHere(v.Name, o) }
-			if err := vf.begin(ctx, v, next.Newest, false, order); err != nil {
+			if err := vf.begin(ctx, v, &verifying{Before: next.Newest}, false, order); err != nil {
 				vf.records.Event(ctx, c, v.Name, "trouble", 0, "the scheduled verification of the disks could not start, and is tried again in an hour: %v", err)
 			}
 		})
 	}
 	return failed
+}
+
+// hastened returns a VM's record. The next verification is due at once if a host has found damage in a disk before the VM began to use it.
+func hastened(s *registry.Snapshot, v client.VM, now time.Time) registry.Verification {
+	r := s.Verification(v)
+	last := cmp.Or(r.Newest, &client.VerifyRun{})
+	isNew := func(d client.Damage) bool {
+		return d.VM == v.Name && d.Kind == client.DiskData && !d.Repaired && slices.Contains(specs.ReplicatedDisks(v.Spec), d.Name) && d.Found.After(last.Ended)
+	}
+	for host, st := range s.Storage {
+		tried := r.Next.Sub(now) > observe.VerifyAgain-reportTime && r.Next.Sub(now) <= observe.VerifyAgain
+		if s.Copies[v.Name][host].Alive && !last.Running && !tried && r.Next.After(now) && slices.ContainsFunc(st.Damage, isNew) {
+			r.Next = now
+		}
+	}
+	return r
 }
 
 // nextVerification brings a record up to date with the primary's newest run, and reports whether another is to begin.

@@ -24,11 +24,15 @@ type verifying struct {
 	Before *client.VerifyRun `json:"before,omitempty"` // the newest run when the task began
 	Run    *client.VerifyRun `json:"run,omitempty"`    // the task's own run, once the records show it
 	Ended  bool              `json:"ended,omitempty"`  // the primary is not doing that run any more
+
+	Rate     uint64 `json:"rate,omitempty"`      // if set, the task goes on with what no primary verifies
+	IdleOnly bool   `json:"idle_only,omitempty"` // no primary has a run
 }
 
-func (vf *Verifier) begin(ctx context.Context, v client.VM, before *client.VerifyRun, overwrites bool, order func(context.Context) error) error {
+func (vf *Verifier) begin(ctx context.Context, v client.VM, w *verifying, overwrites bool, order func(context.Context) error) error {
+	w.verifier, w.VM = vf, v.Name
 	q := tasks.Request{Kind: client.TaskDiskVerify, VM: v.Name, Made: v.Made, Text: "verify the disks of " + v.Name, Locks: registry.Locks{Reads: v.Name},
-		Work: &verifying{verifier: vf, VM: v.Name, Before: before}, Accept: func(ctx context.Context, _ *tasks.Run) error { return order(ctx) }}
+		Work: w, Accept: func(ctx context.Context, _ *tasks.Run) error { return order(ctx) }}
 	if overwrites {
 		q.Role = client.Admin
 	}
@@ -37,7 +41,26 @@ func (vf *Verifier) begin(ctx context.Context, v client.VM, before *client.Verif
 }
 
 func (w *verifying) Phases() []tasks.Phase {
-	return []tasks.Phase{{Name: "compare", Doing: "comparing the copies", Do: w.follow}}
+	return []tasks.Phase{{Name: "compare", Doing: "comparing the copies", Do: w.verify}}
+}
+
+func (w *verifying) verify(ctx context.Context, r *tasks.Run) error {
+	run := &client.VerifyRun{}
+	if !w.IdleOnly {
+		if err := w.follow(ctx, r); w.Rate == 0 || w.Run == nil || w.Run.Running || w.Run.Error != "" || ctx.Err() != nil {
+			return err
+		}
+		*run = *w.Run
+	}
+	if err := w.verifier.verifyIdle(ctx, r, w.VM, w.Rate, run); err != nil {
+		return err
+	}
+	if run.Copies+run.Others == 0 {
+		return api.Refuse("no copy of the disks of %s could be verified", w.VM)
+	}
+	run.Ended = time.Now().UTC()
+	r.SetResult(run)
+	return run.Err(w.VM)
 }
 
 // reportTime is how long a verification that the primary has begun may take to show in the records.
@@ -68,7 +91,7 @@ func (w *verifying) follow(ctx context.Context, r *tasks.Run) error {
 }
 
 func (w *verifying) Undo(ctx context.Context, _ *tasks.Run) error {
-	if w.Ended {
+	if w.Ended || w.IdleOnly {
 		return nil
 	}
 	_, _, err := w.verifier.relay.Send(ctx, w.VM, control.StopVerifying{})

@@ -38,6 +38,7 @@ const (
 type outcome struct {
 	troubles map[string]string // by subject; empty for those that passed
 	space    registry.Space    // of a store; zero if the store does not report it
+	store    *nbd.Condition    // nil unless a store has answered
 	again    time.Duration     // when to check again
 }
 
@@ -46,12 +47,13 @@ func check(ctx context.Context, t judge.Target) outcome {
 	ctx, cancel := context.WithTimeout(ctx, judge.CheckTime)
 	defer cancel()
 	troubles, space, again := map[string]string{}, registry.Space{}, judge.CheckEvery
+	var store *nbd.Condition
 	var err error
 	switch t.Kind {
 	case client.KindStore:
 		var found nbd.Condition
 		if found, err = nbd.Probe(ctx, t.Address, t.Exports); err == nil {
-			space = roundSpace(found.Space.Free, found.Space.Size)
+			space, store = roundSpace(found.Space.Free, found.Space.Size), &found
 			for _, export := range t.Exports {
 				troubles[client.Subject(client.KindExport, t.Name+"/"+export)] = ""
 			}
@@ -70,7 +72,7 @@ func check(ctx context.Context, t judge.Target) outcome {
 		}
 	}
 	troubles[client.Subject(t.Kind, t.Name)] = TroubleOf(errors.Join(ctx.Err(), err), err != nil)
-	return outcome{troubles, space, again}
+	return outcome{troubles, space, store, again}
 }
 
 // TroubleOf turns the error of a failed check into one short line. A server may have written part of it.
@@ -98,6 +100,7 @@ type checker struct {
 	due        map[string]time.Time      // of each target's next check
 	running    map[string]bool           // targets that are being checked
 	space      map[string]registry.Space // by a store's address
+	stores     map[string]nbd.Condition  // by address: the last answer, which stays while the store is silent
 	recoveries []judge.Recovery          // since takeRecoveries
 	reached    map[string]time.Time      // by the kind of target: when any such target has last answered
 	alive      map[string]time.Time      // by server; see Monitor.NoteAlive
@@ -173,6 +176,7 @@ func (ch *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[st
 	defer ch.mu.Unlock()
 	if ch.due == nil {
 		ch.due, ch.running, ch.space = map[string]time.Time{}, map[string]bool{}, map[string]registry.Space{}
+		ch.stores = map[string]nbd.Condition{}
 	}
 	wanted := map[string]bool{}
 	for _, h := range nodes {
@@ -193,6 +197,7 @@ func (ch *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[st
 	}
 	maps.DeleteFunc(ch.results, func(key string, _ *result) bool { return !wanted[key] })
 	maps.DeleteFunc(ch.due, func(key string, _ time.Time) bool { return !wanted[key] })
+	maps.DeleteFunc(ch.stores, func(address string, _ nbd.Condition) bool { return !wanted[client.Subject(client.KindStore, address)] })
 	maps.DeleteFunc(ch.space, func(address string, _ registry.Space) bool { return !wanted[client.Subject(client.KindStore, address)] })
 }
 
@@ -210,6 +215,9 @@ func (ch *checker) run(ctx context.Context, key string, t judge.Target, began ti
 	defer ch.mu.Unlock()
 	delete(ch.running, key)
 	ch.due[key] = began.Add(found.again)
+	if found.store != nil {
+		ch.stores[t.Name] = *found.store
+	}
 	if found.space.Size > 0 {
 		ch.space[t.Name] = found.space
 	} else if t.Kind == client.KindStore {

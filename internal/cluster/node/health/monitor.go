@@ -22,6 +22,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -59,6 +60,7 @@ type Monitor struct {
 	order   atomic.Pointer[registry.FenceOrder]
 	fencing atomic.Bool
 	command commandCheck
+	full    sync.Map                        // by machine: when it last said that its drive is full
 	lossy   atomic.Pointer[map[string]bool] // see registry.Report
 	narrow  atomic.Pointer[map[string]bool]
 	wired   atomic.Pointer[map[netip.Addr]wiring.State]
@@ -73,6 +75,8 @@ func NewMonitor(lh *local.Host, rc *records.Records) *Monitor {
 func (hm *Monitor) Report() *registry.Report {
 	own := hm.evidence()
 	r := &registry.Report{Checks: hm.Checks(), Reflects: own.Reflects, Proves: true, Stores: hm.storeSpace(), Order: hm.FenceOrder(), Split: hm.records.Split().Split}
+	r.Full = hm.fullMachines()
+	r.Damage, r.Unchecked = hm.storeDamage()
 	if len(own.Evidence) > 0 {
 		r.Evidence, r.Checked = own.Evidence, own.At.UTC()
 	}
@@ -96,6 +100,9 @@ func (hm *Monitor) Hear(members []etcd.Member, answered, stuck map[uint64]bool, 
 		}
 		if trouble != "" && hm.Narrow()[m.Name] {
 			trouble = "on the link to it, " + paths.ErrMTU.Error()
+		}
+		if trouble != "" && slices.Contains(hm.fullMachines(), m.Name) {
+			trouble = "its drive is full"
 		}
 		if m.Name != "" {
 			hm.note(client.Subject(client.KindMember, m.Name), trouble, at)
@@ -165,13 +172,13 @@ func (hm *Monitor) Conditions(trouble string) client.Conditions {
 	switch {
 	case errors.Is(hm.records.Obstacle(), records.ErrRemoved):
 		return condition.List("", []condition.Finding{{Kind: condition.Removed, Summary: "this host was removed from the cluster"}})
-	case hm.IsStarting():
+	case hm.IsStarting() && hm.fullMachines() == nil:
 		return condition.List("", []condition.Finding{{Kind: condition.DaemonStarting, Summary: "this host's daemon has just started"}})
 	case trouble == "":
 		return append(client.Conditions{}, v.Conditions...)
 	}
 	quorum := condition.Finding{Kind: condition.NoQuorum, Summary: "etcd is down", Evidence: trouble, Component: client.KindEtcd}
-	list := condition.List("", slices.Concat(judge.ComponentRule(hm.Components()), judge.OrderRule(hm.records.Self(), hm.FenceOrder()), judge.SplitRule(hm.Report()), []condition.Finding{quorum}))
+	list := condition.List("", slices.Concat(judge.ComponentRule(hm.Components()), judge.OrderRule(hm.records.Self(), hm.FenceOrder()), judge.SplitRule(hm.Report()), judge.FullRule(hm.Report()), []condition.Finding{quorum}))
 	v.Noted.Apply(list, time.Now())
 	if read := hm.read.Load(); read != nil {
 		list[0].Since = *read

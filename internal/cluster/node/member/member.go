@@ -28,7 +28,10 @@ import (
 
 // Rejoin lets this host take part in its cluster again, and completes a join that a crash has interrupted.
 func (mb *Member) Rejoin(ctx context.Context, set *local.Settings, guide Guide) error {
-	err := mb.awaitAddress(ctx, set)
+	err := mb.awaitRoom(ctx, set)
+	if err == nil {
+		err = mb.awaitAddress(ctx, set)
+	}
 	if err == nil {
 		err = mb.connect(ctx, set, guide)
 	}

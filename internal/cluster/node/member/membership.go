@@ -69,6 +69,7 @@ type Member struct {
 	end      context.CancelFunc
 	own      ownMember
 	election atomic.Int64 // the longer election timeout as a time.Duration, or 0; see mustRestartForSlowVoter
+	room     atomic.Int32 // a local.Room
 	metered  atomic.Bool  // the setting with which the member was started
 	session  atomic.Pointer[session]
 	dumper   dumper
@@ -158,7 +159,7 @@ func (mb *Member) Supervise() (left bool, err error) {
 	default:
 	}
 	canRestart := server != nil && !becoming
-	if canRestart && (mb.mustRestartForSlowVoter(server) || mb.mustRestartForMetering(time.Now())) {
+	if canRestart && (local.Room(mb.room.Load()) == local.NoRoom || mb.mustRestartForSlowVoter(server) || mb.mustRestartForMetering(time.Now())) {
 		mb.Disconnect()
 		return true, nil
 	}

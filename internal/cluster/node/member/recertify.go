@@ -71,6 +71,7 @@ func (mb *Member) TakeCertificate(set *local.Settings, c *Certificate) error {
 func (mb *Member) ServeMachines(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+keyring.Path+rollcall.Route, api.Answer(mb.Caller.Answer))
 	mux.HandleFunc("POST "+keyring.Path+certificateRoute, api.Answer(mb.issueTo))
+	mux.HandleFunc("POST "+keyring.Path+fullRoute, api.Answer(mb.hearFull))
 }
 
 // issueTo issues a certificate from this server's CA to the machine that asks. It needs no quorum.

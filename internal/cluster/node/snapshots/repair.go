@@ -14,6 +14,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 )
 
@@ -57,11 +58,26 @@ func (tf *Transfer) Repair(ctx context.Context, vm, name string, memory bool) er
 	if err != nil {
 		err = api.Refuse("on %s %w (%v)", self, damage, err)
 		text = err.Error()
+		tf.catalog.snaps.suspect(Suspect{vm, name})
 	}
 	if c, lost := tf.records.Connected(); lost == nil {
 		tf.records.RecordEvent(ctx, c, vm, client.Event{Kind: "trouble", Cause: records.CauseSnapshotFailed, Text: text})
 	}
 	return err
+}
+
+// Suspect is a snapshot whose copy on this host is damaged.
+type Suspect struct{ VM, Name string }
+
+// TakeSuspects returns the snapshots that Repair could not repair since the last call.
+func (tf *Transfer) TakeSuspects() []Suspect { return tf.catalog.snaps.takeSuspects() }
+
+// Inventory lists this host's complete snapshots, by VM.
+func (tf *Transfer) Inventory() (registry.Inventory, error) { return tf.catalog.Inventory() }
+
+// Replace fetches a damaged snapshot again, and returns the host that has sent it.
+func (tf *Transfer) Replace(ctx context.Context, s Suspect) (from string, err error) {
+	return tf.replaceCopy(ctx, snapshotID{s.VM, s.Name})
 }
 
 // replaceCopy fetches a snapshot that this host has already, and returns the host that has sent it.

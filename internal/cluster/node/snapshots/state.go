@@ -24,7 +24,7 @@ type snapshotState struct {
 	mu       sync.Mutex
 	fetches  map[snapshotID]snapshotFetch
 	troubles map[snapshotID]string // why a snapshot has no second copy
-
+	suspects []Suspect
 }
 
 // snapshotFetch is a snapshot that this host receives.
@@ -104,4 +104,17 @@ func setIn[V any](m *map[snapshotID]V, id snapshotID, v V) {
 		*m = map[snapshotID]V{}
 	}
 	(*m)[id] = v
+}
+
+func (s *snapshotState) suspect(id Suspect) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.suspects = append(s.suspects, id)
+}
+
+func (s *snapshotState) takeSuspects() (list []Suspect) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list, s.suspects = s.suspects, nil
+	return list
 }

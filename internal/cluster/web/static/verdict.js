@@ -17,7 +17,7 @@ export const level = (conditions) => ["bad", "wait"].find((look) => conditions?.
 function tabOf({ kind }) {
   if (kind.startsWith("archive-")) return "archive";
   if (["check-failing", "guest-silent", "guest-crashed", "guest-frozen", "not-recovered"].includes(kind)) return "console";
-  if (["disk-damaged", "disk-set-aside"].includes(kind)) return "disks";
+  if (["disk-damaged", "data-damaged", "disk-set-aside"].includes(kind)) return "disks";
   if (["snapshot-failed", "filling-failed"].includes(kind)) return "snapshots";
   return ["not-running", "no-backup", "powered-off"].includes(kind) ? "events" : "health";
 }
