@@ -37,7 +37,7 @@ func statusCommand() *cobra.Command {
 const startWait = 5 * time.Second
 
 // withoutQuorum are the conditions that a daemon reports by itself, and that explain why it can't list the VMs.
-var withoutQuorum = []client.ConditionKind{condition.Removed, condition.SplitBrain, condition.Fenced, condition.FenceUnconfirmed}
+var withoutQuorum = []client.ConditionKind{condition.Removed, condition.SplitBrain, condition.Fenced, condition.FenceUnconfirmed, condition.DriveFull}
 
 func askOverview(ctx context.Context, daemon *client.Client) (overview.Overview, []client.NodeInfo) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)

@@ -880,7 +880,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
-      summary: Compare and repair the copies of a running VM's replicated disks
+      summary: Verify and repair a VM's disks and snapshots
       description: The VM's verification field shows the progress and the result. The field use needs the role admin.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VerifyRequest"}}}}
       responses:
@@ -894,7 +894,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
       tags: [vms]
-      summary: Change how often a VM's replicated disks are verified
+      summary: Change how often a VM's disks and snapshots are verified
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VerifyScheduleRequest"}}}}
       responses:
         "200": {description: The new schedule, content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}}

@@ -24,6 +24,12 @@ func BenchmarkChecksums(b *testing.B) {
 	} {
 		b.Run(w.String(), func(b *testing.B) {
 			sides := [2]*benchSide{newBenchSide(b, false), newBenchSide(b, true)}
+			for _, side := range sides { // both must be in the page cache
+				for side.done = 0; side.done < benchSize; {
+					side.run(workload{command: wire.CmdRead, length: 1 << 20})
+				}
+				side.done, side.spent = 0, 0
+			}
 			for round := 0; b.Loop(); round++ {
 				sides[round%2].run(w)
 				sides[1-round%2].run(w)
@@ -38,7 +44,7 @@ func BenchmarkChecksums(b *testing.B) {
 }
 
 const (
-	benchSize  = 512 << 20
+	benchSize  = 256 << 20
 	benchDepth = 4 // requests in flight
 )
 
@@ -82,7 +88,6 @@ func newBenchSide(b *testing.B, checksums bool) *benchSide {
 	for side.done < benchSize {
 		side.run(workload{wire.CmdWrite, 1 << 20, false, 64})
 	}
-	side.done, side.spent = 0, 0
 	return side
 }
 

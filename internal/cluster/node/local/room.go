@@ -33,8 +33,8 @@ const (
 
 	// leastRoom is enough for any single write of etcd.
 	leastRoom = 2 << 20
-	// StartRoom is what etcd needs to start: it allocates the next 61 MiB of its log in advance.
-	StartRoom = 68 << 20
+	// StartRoom is what etcd needs to start: it allocates the next 61 MiB of its log in advance, and its database grows by 16 MiB.
+	StartRoom = 96 << 20
 )
 
 // IsFull reports whether an error says that a drive has no room.
@@ -56,7 +56,7 @@ func KeepReserve(state string) Room {
 	case size == reserveSize:
 	case free >= 2*reserveSize:
 		fillReserve(path)
-	case size > 0:
+	default:
 		return LastRoom
 	}
 	return HasRoom
@@ -78,7 +78,7 @@ func CanStartEtcd(state string) bool {
 	left, _ := filepath.Glob(filepath.Join(state, EtcdDir, "member", "wal", "*.tmp")) // a crash leaves them, and etcd deletes them first
 	for _, path := range left {
 		if info, err := os.Stat(path); err == nil {
-			need = max(need-info.Size(), StartRoom/8)
+			need = max(need-info.Size(), StartRoom/4)
 		}
 	}
 	if canTake(state, need) {

@@ -13,7 +13,7 @@ import (
 // A daemon survives a full drive on its reserve, stops etcd with the rest of it, and starts it only when that would not fill the drive again.
 func TestReserve(t *testing.T) {
 	state := t.TempDir()
-	if err := unix.Mount("tmpfs", state, "tmpfs", 0, "size=80m"); err != nil {
+	if err := unix.Mount("tmpfs", state, "tmpfs", 0, "size=100m"); err != nil {
 		t.Skip("a small file system needs root:", err)
 	}
 	defer func() { _ = unix.Unmount(state, unix.MNT_DETACH) }()
