@@ -11,6 +11,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/recordstest"
@@ -36,7 +37,7 @@ func newBed(t *testing.T) *bed {
 		table, ps := processes.NewTable(lh, rc, nil, nil), peers.NewPeers(lh, rc)
 		storage, beat := NewStorage(lh, rc, ps, table, nil, h.Runner), rc.Client().Heartbeat("a")
 		catalog := snapshots.NewCatalog(lh, rc, ps, table, nil)
-		b.filler = NewFiller(Parts{Local: lh, Records: rc, Table: table, Catalog: catalog, Storage: storage, Tasks: h.Runner,
+		b.filler = NewFiller(Parts{Local: lh, Records: rc, Finder: bootfiles.NewFinder(lh, rc, ps, nil), Table: table, Catalog: catalog, Storage: storage, Tasks: h.Runner,
 			Transfer: snapshots.NewTransfer(lh, rc, ps, nil, nil, catalog, h.Runner)})
 		return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 			if beat.Renew(ctx) == nil && beat.Revision() == 0 {

@@ -5,7 +5,11 @@ package disks
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"tandem/client"
@@ -37,6 +41,23 @@ func TestSharedDiskChangesDuringClone(t *testing.T) {
 			defer d.Close()
 			d.Submit(event.DiskRequest{ID: 1, Op: event.DiskWrite, Length: 512, Data: bytes.Repeat([]byte{1}, 512)})
 			recordstest.Eventually(t, "the write is done", func() bool { _, done := d.Poll(); return done })
+		}
+	}).Err(), "changed while it was copied")
+}
+
+// A new VM is refused if another program writes to its image's disk meanwhile.
+func TestImageChangesDuringCreate(t *testing.T) {
+	b, dir := newBed(t), t.TempDir()
+	write := func(name string, content []byte) { b.Must(os.WriteFile(filepath.Join(dir, name), content, 0o600)) }
+	write("image.json", fmt.Appendf(nil, `{"format": 1, "architecture": "riscv64", "disk_size": %d, "sha256": {"kernel": "%x"}}`, 1<<20, sha256.Sum256(nil)))
+	write("kernel", nil)
+	write("disk.raw", make([]byte, 1<<20))
+
+	from := Filling{Image: dir, Slots: []int{0}}
+	b.Finish(client.TaskCreate, b.create("whole", from))
+	b.Refused(b.Run(client.TaskCreate, b.create("torn", from), func(_, point string) {
+		if point == "after-copy" {
+			write("disk.raw", bytes.Repeat([]byte{1}, 1<<20))
 		}
 	}).Err(), "changed while it was copied")
 }
