@@ -72,6 +72,9 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := vmspec.CheckSize(v.Spec, given); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
+	if err := ed.cache.CheckCommandLine(v.Spec, was); err != nil {
+		return err
+	}
 	specs.AssignPrivate(s, v)
 	if q.Settings["labels"] != nil {
 		v.Spec.Labels = append(v.Spec.OperatorLabels(), was.OwnLabels()...)
