@@ -103,7 +103,7 @@ func declared(s ast.Spec, add func(name, value string)) {
 
 var (
 	goName    = regexp.MustCompile("`([A-Za-z]\\w*(?:\\.[A-Za-z]\\w*)+|[a-z]+[A-Z]\\w*)`")
-	otherName = regexp.MustCompile(`\.(conf|efi|epoch|fd|go|internal|iso|jsonl?|key|log|map|ova|pem|raw|service|sock|tandem|txt|vm|vmx|zip)$|^(fence|fmadd|mstatus|sfence)\.`)
+	otherName = regexp.MustCompile(`\.(changes|conf|efi|epoch|fd|go|internal|iso|jsonl?|key|log|map|ova|pem|raw|service|sock|sums|tandem|txt|verified|vm|vmx|zip)$|^(fence|fmadd|mstatus|sfence)\.`)
 	goVersion = regexp.MustCompile("`(\\w+\\.\\w*(?:[vV]ersion|Format))` (\\d+)")
 	goFile    = regexp.MustCompile("`([a-z]\\w*/[\\w/.-]*\\.(?:go|txt|pml))`")
 	goPlace   = regexp.MustCompile("`(?:\\w+\\.)*(\\w+)`\\s\\(`([a-z][\\w/]*\\.go)`\\)")

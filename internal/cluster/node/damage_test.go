@@ -82,3 +82,27 @@ func TestDamageIsNamed(t *testing.T) {
 	d.must(d.DeleteSnapshot(client.Confirmed(ctx), "web", taken.Name))
 	d.warns("web", condition.DataDamaged, 1)
 }
+
+// A snapshot does not seal the damage of a store's disk, and the restore of an earlier one ends it.
+func TestRestoreOverDamage(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	spec := client.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []client.Disk{client.Disk(d.at + "web")}, Sizes: []uint64{2 << 20}}
+	d.must(d.Create(ctx, client.CreateRequest{Name: "web", Spec: spec}))
+	d.holds("web", "image")
+	taken, err := d.TakeSnapshot(ctx, "web")
+	d.must(err)
+	snapshotOn(t, d.Client, "web", "a")
+	d.rot(filepath.Join(d.dir, "web.raw"))
+	recordstest.Eventually(t, "a second snapshot begins", func() bool { _, err := d.TakeSnapshot(ctx, "web"); return err == nil })
+	recordstest.Eventually(t, "it fails", func() bool {
+		list, _ := d.Snapshots(ctx, "web")
+		return len(list) == 2 && list[1].State == client.SnapshotFailed
+	})
+	d.warns("web", condition.DataDamaged, 1)
+	recordstest.Eventually(t, "the restore begins", func() bool {
+		return d.RestoreSnapshot(client.Confirmed(ctx), "web", taken.Name, client.RestoreSnapshotRequest{}) == nil
+	})
+	d.warns("web", condition.DataDamaged, 0)
+	d.holds("web", "image")
+}

@@ -4,6 +4,7 @@ package snapshot
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"tandem/internal/core/world"
@@ -41,7 +42,9 @@ func overZeros(p *pourer, old, from Source, op event.DiskOp) error {
 	defer p.drain()
 	for off, length := range data.blocks() {
 		b := make([]byte, length)
-		if err := old.ReadAt(b, off); err != nil {
+		if err := old.ReadAt(b, off); errors.Is(err, ErrDiskDamaged) {
+			continue // a restore is the remedy for that
+		} else if err != nil {
 			return fmt.Errorf("read at %d: %w", off, err)
 		}
 		for at, run := range runsOf(b, true) {

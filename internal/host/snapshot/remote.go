@@ -67,12 +67,15 @@ func (r *Remote) ReadAt(b []byte, off uint64) error {
 	}
 }
 
+// ErrDiskDamaged is wrapped by the error of a read that a store has refused because of its checksums.
+var ErrDiskDamaged = errors.New("the disk is damaged on its store")
+
 // whyUnreadable asks the store, because NBD has only one code for all causes.
 func (r *Remote) whyUnreadable() error {
 	ctx, cancel := context.WithTimeout(r.ctx, 5*time.Second)
 	defer cancel()
 	if found, err := r.Damage(ctx); err == nil && found.Damaged > 0 {
-		return fmt.Errorf("the disk is damaged on its store, first at byte %d: restore a snapshot, or overwrite the damaged files in the guest", found.FirstByte)
+		return fmt.Errorf("%w, first at byte %d: restore a snapshot, or overwrite the damaged files in the guest", ErrDiskDamaged, found.FirstByte)
 	}
 	return errors.New("the store can no longer read the disk: the store's log has the reason")
 }
