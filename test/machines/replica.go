@@ -163,6 +163,10 @@ func (r *Replica) Share() {
 }
 
 func (r *Replica) store() {
+	if r.shared.devices.Disks[diskSlot] != nil {
+		r.storeShared()
+		return
+	}
 	f, err := os.OpenFile(r.disk(), os.O_WRONLY|os.O_CREATE, 0o600)
 	if r.check(err); err == nil {
 		r.check(errors.Join(binary.Write(f, binary.BigEndian, r.Guest.Writes), f.Close(), os.Chtimes(r.disk(), time.Now(), time.Now())))

@@ -179,6 +179,23 @@ func (r *Replica) closeShared() {
 	r.shared = sharedDevices{}
 }
 
+// storeShared writes through the store, which would take a change of its file for damage. A copy that is fenced out writes nothing.
+func (r *Replica) storeShared() {
+	sector := make([]byte, 512)
+	binary.BigEndian.PutUint64(sector, r.Guest.Writes)
+	r.withSite(func(s *sharedDevices) { s.do(event.DiskRequest{Op: event.DiskWrite, Length: 512, Data: sector}) })
+}
+
+// do makes a request of the shared disk, and reports whether the store has answered.
+func (s *sharedDevices) do(q event.DiskRequest) (event.DiskDone, bool) {
+	d := s.devices.Disks[diskSlot]
+	for d.Submit(q); ; <-s.woken {
+		if done, ok := d.Poll(); ok || d.Fenced() {
+			return done, ok && !d.Fenced()
+		}
+	}
+}
+
 // isFencedOut ends a primary that a newer epoch has shut out. It also requires that a shared disk is as the guest has left it.
 func (r *Replica) isFencedOut() (fenced bool) {
 	if !r.Primary || r.State == "" {
@@ -187,13 +204,8 @@ func (r *Replica) isFencedOut() (fenced bool) {
 	stored := r.Guest.stored
 	r.withSite(func(s *sharedDevices) {
 		if d := s.devices.Disks[diskSlot]; d != nil {
-			d.Submit(event.DiskRequest{Op: event.DiskRead, Length: 512})
-			for done, ok := d.Poll(); !d.Fenced(); done, ok = d.Poll() {
-				if ok {
-					stored = binary.BigEndian.Uint64(done.Data)
-					break
-				}
-				<-s.woken
+			if done, answered := s.do(event.DiskRequest{Op: event.DiskRead, Length: 512}); answered {
+				stored = binary.BigEndian.Uint64(done.Data)
 			}
 			fenced = d.Fenced()
 		}
