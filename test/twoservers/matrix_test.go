@@ -17,6 +17,7 @@ import (
 const (
 	outlived  = "outlived"  // the primary continues alone for a while, and its server then fails
 	restarted = "restarted" // the same, and the daemon of the backup's server restarts meanwhile
+	filtered  = "filtered"  // the same, behind a firewall that drops pulses
 	unheard   = "unheard"   // the same, but the backup's server has lost all its networks
 	falseOff  = "false-off" // a fence device reports a server as off that it has only cut off from the cluster
 )
@@ -48,6 +49,9 @@ var mishaps = map[string]func(matrix.Setup) string{
 	restarted: func(s matrix.Setup) string {
 		return "cut a; 1s; kill b; on b; 60s; " + afterLoneWrites(s, s.Card != nic.KindNone)
 	},
+	filtered: func(s matrix.Setup) string {
+		return "no-pulses b; cut a; 40s; " + afterLoneWrites(s, true)
+	},
 	unheard:  func(s matrix.Setup) string { return "isolate b; 40s; " + afterLoneWrites(s, false) },
 	falseOff: func(matrix.Setup) string { return "port a; port b; cut a; 40s; serving a b; calm" },
 }
@@ -68,9 +72,10 @@ func afterLoneWrites(s matrix.Setup, heard bool) string {
 var plan = matrix.Plan{Mishaps: matrix.Names(mishaps), Gaps: []matrix.Gap{
 	matrix.NoDevices,
 	{Shapes: []registry.Shape{registry.Single, registry.Several}, Why: "only two servers have a tie-breaker"},
-	{Mishaps: []string{outlived, restarted, unheard, falseOff}, Backups: []int{0}, Why: "no backup could fall behind or take over"},
+	{Mishaps: []string{outlived, restarted, filtered, unheard, falseOff}, Backups: []int{0}, Why: "no backup could fall behind or take over"},
 	{Mishaps: []string{falseOff}, Shapes: []registry.Shape{registry.Pair, registry.Witnessed}, Why: "they have no fence devices"},
 	{Mishaps: []string{falseOff}, Cards: []nic.Kind{nic.KindNone}, Why: "the servers have no other network, so nothing contradicts the device"},
+	{Mishaps: []string{filtered}, Cards: []nic.Kind{nic.KindNone, nic.KindTap, nic.KindBridge}, Why: "they need no pulses"},
 	{Mishaps: []string{unheard}, Shapes: []registry.Shape{registry.FencedPair}, Why: "the server that nobody hears is switched off"},
 	{Mishaps: []string{outlived, restarted}, Shapes: []registry.Shape{registry.FencedPair}, Cards: []nic.Kind{nic.KindNone}, Why: "the same"},
 }}

@@ -104,6 +104,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "tie-breaker", Wakes: on(changed, &n.local.Kicks, &n.ties.Due), Every: second, Pass: n.ties.Keep},
 		{Name: "waiting backups", Every: second, Pass: n.forks.WatchBackups},
 		{Name: "pulses", Every: evidence.PulseEvery, Pass: observing(n.evidence.SendPulses)},
+		{Name: "pulses through switches", Every: 2 * evidence.PulseEvery, Pass: observing(n.evidence.PulseThroughSwitches)},
 		{Name: "pulse addresses", Wakes: on(changed, &n.entrance.Changed), Every: 10 * second, Pass: cs.viewing(n.evidence.ReportAddresses)},
 		{Name: "fence device", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.fences.Rehearse))},
 		{Name: "address agents", Wakes: on(changed, &cs.polled, &n.addresses.Due), Every: second, Pass: cs.keepAddresses},
