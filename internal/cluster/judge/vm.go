@@ -35,6 +35,7 @@ type Facts struct {
 	due         bool     // it should run, even if its last primary has powered off
 	puttingBack bool
 	alarms      registry.Alarms
+	started     uint64 // the epoch of its last start
 	damage      []client.Damage
 	setAside    string // names the copies of its disks that were set aside
 	away        string // where its disks are, if no host that is up has them
@@ -49,6 +50,7 @@ func FactsOf(s *registry.Snapshot, v client.VM, voters []string) Facts {
 	}
 	f.unasked, f.due, f.alarms = poweredOffUnasked(s, v), observe.IsOn(s, v), s.States[v.Name].Alarms
 	f.damage = observe.DamageOf(s, v)
+	f.started = s.States[v.Name].Epoch
 	_, f.puttingBack = s.TaskOf(v.Name, client.TaskPutBack)
 	if len(specs.ReplicatedDisks(v.Spec)) > 0 && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) == 0 {
 		f.away, f.lost = observe.WhereDisksAre(s, v), observe.HasLostDisks(s, v)
@@ -58,7 +60,7 @@ func FactsOf(s *registry.Snapshot, v client.VM, voters []string) Facts {
 
 // Alone returns the facts that still hold for a host that has lost etcd. No copy could claim the VM then.
 func (f Facts) Alone() Facts {
-	return Facts{Plan: cluster.Status{Word: cluster.NoArbiter}, copies: f.copies, proof: f.proof, noted: f.noted, voters: f.voters, damage: f.damage}
+	return Facts{Plan: cluster.Status{Word: cluster.NoArbiter}, copies: f.copies, proof: f.proof, noted: f.noted, voters: f.voters, damage: f.damage, started: f.started}
 }
 
 // poweredOffUnasked reports whether a VM is off only because its guest has powered off.
@@ -94,6 +96,7 @@ func (sv Survey) Describe(i *client.VMInfo, f Facts) {
 		took, slow := ev.failoverTime(f)
 		i.FailoverSeconds, found = took.Seconds(), append(found, slow...)
 	}
+	found = append(found, ev.heldRule(i, f)...) // last, because the first finding with an ID counts
 	i.Conditions = condition.List(i.Name, condition.Standing(found))
 	f.noted.Apply(i.Conditions, sv.now)
 	muteAccepted(i.Conditions, f.proof)

@@ -30,7 +30,7 @@ func (ec *Collector) KeepProofs(ctx context.Context, c *etcd.Client, s *registry
 	}
 }
 
-// NoteConditions stores since when the conditions last, and ends mutes. Only the first host that is up does this.
+// NoteConditions stores since when the conditions last and which warnings are held, and ends mutes. Only the first host that is up does this.
 // downSince says when the outages of VMs have begun, which is earlier than their conditions.
 func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time, downSince map[string]time.Time) error {
 	view := ec.health.View.Load()
@@ -43,13 +43,14 @@ func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *regi
 		return nil
 	}
 	next, changed := s.Noted.Follow(view.Conditions, view.VMs, now)
+	next, holdsOthers := next.Holding(view.Held())
 	for _, c := range view.All() {
 		causesOutage := availability.IsCause(c.Kind) && !condition.IsTransient(c)
 		if began, down := downSince[c.VM]; down && causesOutage && began.Before(next.Since[c.ID]) {
 			next.Since[c.ID], changed = began, true
 		}
 	}
-	if changed {
+	if changed || holdsOthers {
 		return c.SaveNoted(ctx, s, next)
 	}
 	return nil

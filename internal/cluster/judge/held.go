@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"tandem/client"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// Some warnings rest on what one copy or one daemon has seen. Its successor has not seen that yet, so a rule that finds nothing
+// proves nothing. The cluster stores these warnings, and each lasts until its cause is shown to have ended, or its VM is off.
+
+// inquiry is what can show that the cause of a warning has ended. The warning's own rule has found nothing.
+type inquiry struct {
+	*vmEvidence
+	info  *client.VMInfo
+	facts Facts
+	held  condition.Held
+}
+
+// hasEnded has the kinds that are held, each with the proof of its end.
+var hasEnded = map[client.ConditionKind]func(inquiry) bool{
+	condition.GuestFrozen:         inquiry.isThawed,
+	condition.GuestLowSpace:       inquiry.knowsFileSystems,
+	condition.CheckWarning:        inquiry.checkPasses,
+	condition.AddressUnused:       inquiry.answersAtAddress,
+	condition.SharedAddress:       inquiry.knowsAllAddresses,
+	condition.AddressAgentFailing: inquiry.addressArrives,
+	condition.FailoverSlow:        inquiry.knowsFailoverTime,
+	condition.PrimaryStarved:      inquiry.knowsCPUShare,
+	condition.ArchiveBehind:       inquiry.archiveWorks,
+	condition.ArchiveAtRisk:       inquiry.archiveIsRehearsed,
+}
+
+// heldRule finds the stored warnings that still stand.
+func (ev *vmEvidence) heldRule(i *client.VMInfo, f Facts) (list []condition.Finding) {
+	if !i.Power || i.Off() {
+		return nil
+	}
+	for _, h := range f.noted.Held[i.Name] {
+		if ended, known := hasEnded[h.Kind]; known && h.Made.Equal(i.Made) && !ended(inquiry{ev, i, f, h}) {
+			list = append(list, condition.Finding{Kind: h.Kind, Subject: h.Subject, Host: h.Host, Component: h.Component, Summary: h.Summary,
+				Evidence: "nothing has shown yet that this has ended"})
+		}
+	}
+	return list
+}
+
+// Held returns the warnings of the view that have to be stored, by VM. A warning stays as it was first stored, so that changing
+// figures cause no writes.
+func (v *View) Held() map[string][]condition.Held {
+	all := map[string][]condition.Held{}
+	for _, i := range v.VMs {
+		stored := v.Noted.Held[i.Name]
+		for _, c := range i.Conditions {
+			if hasEnded[c.Kind] == nil || len(all) >= maxHeld || len(all[i.Name]) >= maxHeldOfVM {
+				continue
+			}
+			h := condition.Held{Made: i.Made, Kind: c.Kind, Subject: c.Subject, Host: c.Host, Component: c.Component, Summary: c.Summary, Boot: bootOf(v.Facts[i.Name])}
+			if at := slices.IndexFunc(stored, h.Is); at >= 0 && (c.Kind != condition.GuestFrozen || !v.Facts[i.Name].Primary.GuestFrozen) {
+				h = stored[at]
+			}
+			all[i.Name] = append(all[i.Name], h)
+		}
+	}
+	return all
+}
+
+// These keep the record below etcd's limit for a value. A guest chooses how many file systems it reports.
+const maxHeld, maxHeldOfVM = 200, 8
+
+func bootOf(f Facts) condition.Boot {
+	return condition.Boot{Start: f.started, PowerOns: f.Primary.PowerOns}
+}
+
+// isThawed relies on the agent's client, which thaws the guest before it asks anything else.
+func (q inquiry) isThawed() bool {
+	boot := bootOf(q.facts)
+	rebooted := boot.Start != q.held.Boot.Start || boot.PowerOns > q.held.Boot.PowerOns
+	return q.info.Agent != nil || rebooted
+}
+
+func (q inquiry) knowsFileSystems() bool {
+	return q.info.Agent != nil && len(q.info.Agent.FileSystems) > 0
+}
+
+func (q inquiry) checkPasses() bool {
+	return !slices.ContainsFunc(q.allChecks(), func(c serviceCheck) bool { return c.name == q.held.Subject && c.warns && q.passingHost(c) == nil })
+}
+
+func (q inquiry) answersAtAddress() bool {
+	ip, _ := netip.ParseAddr(q.held.Subject)
+	for card, c := range q.cards {
+		if slices.Contains(c.Network().Addresses(), ip) {
+			return slices.Contains(q.primary.find(client.TestAddress, registry.Segment{Card: card}).Answering, ip)
+		}
+	}
+	return true
+}
+
+// knowsAllAddresses needs the other VM too, which has the same warning.
+func (q inquiry) knowsAllAddresses() bool {
+	return !slices.ContainsFunc(q.snapshot.VMs, func(v client.VM) bool {
+		shares := slices.ContainsFunc(q.facts.noted.Held[v.Name], func(h condition.Held) bool { return h.Kind == q.held.Kind && h.Subject == q.held.Subject })
+		return shares && v.Power && len(q.usedAddresses(v)) == 0
+	})
+}
+
+func (q inquiry) addressArrives() bool {
+	ip, _ := netip.ParseAddr(q.held.Subject)
+	card, _ := vmspec.Route(q.info.Spec)
+	if !slices.Contains(card.Public(), ip) || q.snapshot.AgentOf(q.vm, ip).ID == "" {
+		return true
+	}
+	of := client.RoutedAddress{VM: q.vm.Name, Address: ip}
+	arrival := q.snapshot.AddressReport(q.primary.name, of).Arrival
+	return arrival != "" && len(arrivalRule(of, q.primary.name, arrival)) == 0
+}
+
+func (q inquiry) knowsFailoverTime() bool { return !q.info.FT || q.info.FailoverSeconds > 0 }
+
+func (q inquiry) knowsCPUShare() bool {
+	return cmp.Or(q.info.Primary, &client.CopyInfo{}).Node != q.held.Host || q.facts.Primary.CPUKnown
+}
+
+func (q inquiry) archiveWorks() bool {
+	a := q.info.Archive
+	return a == nil || a.Trouble == "" && !a.Saved.IsZero()
+}
+
+func (q inquiry) archiveIsRehearsed() bool {
+	switch a := q.info.Archive; {
+	case a == nil, client.RiskKind(q.held.Subject) == client.RiskLostMoments: // a record of its own has that
+		return true
+	case client.RiskKind(q.held.Subject) == client.RiskUnreadyHost:
+		return !slices.ContainsFunc(q.nodes, func(h client.Node) bool {
+			return !h.Witness && h.Name != q.primary.name && !q.snapshot.Alive[h.Name].Archived[q.vm.Name].Ready
+		})
+	default:
+		return !a.Proven.IsZero()
+	}
+}

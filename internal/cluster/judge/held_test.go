@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"testing"
+
+	"tandem/client"
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
+)
+
+// A warning that only one copy or daemon could know of stays after a failover or a restart, whose successor knows nothing yet.
+// It ends with a proof, or when the VM is off.
+func TestWarningsNeedProofToEnd(t *testing.T) {
+	type change func(*client.VMInfo, *Facts)
+	space := func(free int64) change {
+		return func(i *client.VMInfo, _ *Facts) {
+			i.Agent = &client.GuestInfo{FileSystems: []client.GuestFileSystem{{MountPoint: "/var/my data", Total: 100, Free: free}}}
+		}
+	}
+	archive := func(a client.ArchiveStatus) change { return func(i *client.VMInfo, _ *Facts) { i.Archive = &a } }
+	frozen := func(_ *client.VMInfo, f *Facts) { f.Primary.GuestFrozen = true }
+	nothing := func(*client.VMInfo, *Facts) {}
+	for name, c := range map[string]struct {
+		kind                   client.ConditionKind
+		found, unknown, proven change
+	}{
+		"the agent answers": {condition.GuestFrozen, frozen, nothing, space(50)},
+		"a reset":           {condition.GuestFrozen, frozen, nothing, func(_ *client.VMInfo, f *Facts) { f.Primary.PowerOns++ }},
+		"a start":           {condition.GuestFrozen, frozen, nothing, func(_ *client.VMInfo, f *Facts) { f.started++ }},
+		"room in the guest": {condition.GuestLowSpace, space(5), nothing, space(50)},
+		"a stop":            {condition.GuestLowSpace, space(5), nothing, func(i *client.VMInfo, _ *Facts) { i.Power = false }},
+		"a namesake":        {condition.GuestLowSpace, space(5), nothing, func(i *client.VMInfo, _ *Facts) { i.Made = noon }},
+		"enough CPU time": {condition.PrimaryStarved, func(_ *client.VMInfo, f *Facts) { f.Primary.CPU = "starved" }, nothing,
+			func(_ *client.VMInfo, f *Facts) { f.Primary.CPUKnown = true }},
+		"an upload": {condition.ArchiveBehind, archive(client.ArchiveStatus{Behind: true}), archive(client.ArchiveStatus{Trouble: "no route"}),
+			archive(client.ArchiveStatus{Saved: noon})},
+		"a rehearsal": {condition.ArchiveAtRisk, archive(client.ArchiveStatus{Risks: []client.ArchiveRisk{{Kind: client.RiskDamage}}}), archive(client.ArchiveStatus{}),
+			archive(client.ArchiveStatus{Proven: noon})},
+	} {
+		s := &registry.Snapshot{}
+		warns := func(with change) bool {
+			i := client.VMInfo{VM: client.VM{Name: "db", Power: true}, Primary: &client.CopyInfo{Node: "a", State: "running"}}
+			f := Facts{Plan: cluster.Status{Word: cluster.Disabled}, Primary: registry.Copy{Alive: true}, noted: s.Noted}
+			with(&i, &f)
+			SurveyOf(s, noon).Describe(&i, f)
+			view := View{VMs: []client.VMInfo{i}, Facts: map[string]Facts{"db": f}, Noted: s.Noted}
+			s.Noted, _ = s.Noted.Holding(view.Held())
+			return i.Conditions.Has(c.kind)
+		}
+		got := [...]bool{warns(c.unknown), warns(c.found), warns(c.unknown), warns(c.unknown), warns(c.proven), warns(c.unknown)}
+		if want := [...]bool{false, true, true, true, false, false}; got != want {
+			t.Errorf("%s: %s is %v, want %v", name, c.kind, got, want)
+		}
+	}
+}
