@@ -83,6 +83,9 @@ func newBenchSide(b *testing.B, checksums bool) *benchSide {
 			x.disk = plain
 		}
 	})
+	for checksums && s.exports[0].verifier.answer(wire.Verify{}).Age == 0 { // or the first verification would read beside the workload
+		time.Sleep(time.Millisecond)
+	}
 	side := &benchSide{client: entered(b, s.addr, "disk"), random: rand.New(rand.NewPCG(1, 2)), data: bytes.Repeat([]byte{1}, 1<<20)}
 	succeed(b, side.SetDeadline(time.Time{}))
 	for side.done < benchSize {
