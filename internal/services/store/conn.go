@@ -280,6 +280,11 @@ func (c *conn) worker() {
 		if c.cut.Load() {
 			continue
 		}
+		var buffer *[]byte
+		if j.Command == wire.CmdRead {
+			buffer = borrow(j.Length)
+			j.data = *buffer
+		}
 		data, err := c.run(j)
 		if err != nil && err != errCut {
 			c.complain(j, err)
@@ -288,6 +293,9 @@ func (c *conn) worker() {
 			data = nil
 		}
 		c.respond(j.Request, errorCode(err), data)
+		if buffer != nil {
+			giveBack(buffer)
+		}
 		c.memory.release(j.held)
 	}
 }
@@ -316,8 +324,7 @@ func (c *conn) run(j job) (data []byte, err error) {
 	d := c.export.disk
 	switch j.Command {
 	case wire.CmdRead:
-		data = make([]byte, j.Length)
-		return data, c.holds.ReadAt(data, j.Offset)
+		return j.data, c.holds.ReadAt(j.data, j.Offset)
 	case wire.CmdBlockStatus:
 		return c.blockStatus(j.Request)
 	case wire.CmdWrite:

@@ -107,6 +107,9 @@ func (p Piece) Damaged(i int) bool {
 
 // FirstDamaged returns the first sector that does not match its checksum, or -1.
 func (p Piece) FirstDamaged() int {
+	if p.matchesAsWhole() {
+		return -1
+	}
 	for i := range p.Sums.Len() {
 		if p.Damaged(i) {
 			return i
