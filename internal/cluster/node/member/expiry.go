@@ -3,15 +3,31 @@
 package member
 
 import (
+	"context"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/registry"
 )
 
 // lastCall is how long before its end the CA is replaced even while a machine is down. That machine catches up when it returns.
 const lastCall = 30 * 24 * time.Hour
+
+// replaceCA decides again from current records. With an old view it would overwrite the key of the CA that it has just made.
+func (ro *Rotation) replaceCA(ctx context.Context, c *etcd.Client) error {
+	s, err := c.Load(ctx)
+	if err != nil || !ro.mustReplaceCA(s) {
+		return err
+	}
+	return ro.Rotate(ctx, c, s)
+}
+
+func (ro *Rotation) mustReplaceCA(s *registry.Snapshot) bool {
+	now := time.Now()
+	return isReplacementDue(s, ro.records.UpHostsWhere(s, func(c client.Certificate) bool { return now.Unix() < c.Until }), now)
+}
 
 // isReplacementDue reports whether the cluster has to replace its CA by itself. up are the machines that are up, and whose
 // certificates are valid by this host's clock. A clock that has jumped finds no quorum of those, or a CA that has already expired.
@@ -29,5 +45,3 @@ func isReplacementDue(s *registry.Snapshot, up []string, now time.Time) bool {
 	}
 	return 2*len(up) >= len(s.Nodes)
 }
-
-func isValidNow(c client.Certificate) bool { return time.Now().Unix() < c.Until }

@@ -131,8 +131,8 @@ func (ro *Rotation) nextStep(ctx context.Context, c *etcd.Client, set *local.Set
 	}
 	switch behind := ro.records.UpHostsWhere(s, func(c client.Certificate) bool { return c.Trusts != want }); {
 	case len(behind) == 0:
-		if !set.Witness && isReplacementDue(s, ro.records.UpHostsWhere(s, isValidNow), time.Now()) {
-			return ro.Rotate(ctx, c, s.Clone())
+		if !set.Witness && ro.mustReplaceCA(s) {
+			return ro.replaceCA(ctx, c)
 		}
 		return errors.Join(ro.table.RenewCertificates(ctx, c, s), ro.finishUpgrade(ctx, c, s))
 	case behind[0] == set.Name && ro.records.MayRestartMember(s):
