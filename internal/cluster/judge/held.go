@@ -14,7 +14,8 @@ import (
 )
 
 // Some warnings rest on what one copy or one daemon has seen. Its successor has not seen that yet, so a rule that finds nothing
-// proves nothing. The cluster stores these warnings, and each lasts until its cause is shown to have ended, or its VM is off.
+// proves nothing. The cluster stores these warnings, and each lasts until its cause is shown to have ended. Most causes end
+// when the VM is off. The others stay stored, and are shown again at its next start.
 
 // inquiry is what can show that the cause of a warning has ended. The warning's own rule has found nothing.
 type inquiry struct {
@@ -38,13 +39,24 @@ var hasEnded = map[client.ConditionKind]func(inquiry) bool{
 	condition.ArchiveAtRisk:       inquiry.archiveIsRehearsed,
 }
 
-// heldRule finds the stored warnings that still stand.
+// outlastStop are the kinds whose causes are in the disks or in the archive.
+var outlastStop = []client.ConditionKind{condition.GuestLowSpace, condition.ArchiveBehind, condition.ArchiveAtRisk}
+
+func isOff(i *client.VMInfo) bool { return !i.Power || i.Off() }
+
+// isDamage reports whether a warning matters while the VM is off too, because the archive may be needed then.
+func isDamage(h condition.Held) bool {
+	return h.Kind == condition.ArchiveAtRisk && client.RiskKind(h.Subject) == client.RiskDamage
+}
+
+// heldRule finds the stored warnings that still stand. A host without a current view speaks only of what it sees itself.
 func (ev *vmEvidence) heldRule(i *client.VMInfo, f Facts) (list []condition.Finding) {
-	if !i.Power || i.Off() {
+	if ev.snapshot == nil {
 		return nil
 	}
 	for _, h := range f.noted.Held[i.Name] {
-		if ended, known := hasEnded[h.Kind]; known && h.Made.Equal(i.Made) && !ended(inquiry{ev, i, f, h}) {
+		ended, known := hasEnded[h.Kind]
+		if known && h.Made.Equal(i.Made) && (!isOff(i) || isDamage(h)) && !ended(inquiry{ev, i, f, h}) {
 			list = append(list, condition.Finding{Kind: h.Kind, Subject: h.Subject, Host: h.Host, Component: h.Component, Summary: h.Summary,
 				Evidence: "nothing has shown yet that this has ended"})
 		}
@@ -58,6 +70,12 @@ func (v *View) Held() map[string][]condition.Held {
 	all := map[string][]condition.Held{}
 	for _, i := range v.VMs {
 		stored := v.Noted.Held[i.Name]
+		for _, h := range stored {
+			isShown := slices.ContainsFunc(i.Conditions, func(c client.Condition) bool { return c.Kind == h.Kind && c.Subject == h.Subject })
+			if isOff(&i) && h.Made.Equal(i.Made) && slices.Contains(outlastStop, h.Kind) && !isDamage(h) && !isShown {
+				all[i.Name] = append(all[i.Name], h)
+			}
+		}
 		for _, c := range i.Conditions {
 			if hasEnded[c.Kind] == nil || len(all) >= maxHeld || len(all[i.Name]) >= maxHeldOfVM {
 				continue
@@ -142,6 +160,8 @@ func (q inquiry) archiveIsRehearsed() bool {
 		return !slices.ContainsFunc(q.nodes, func(h client.Node) bool {
 			return !h.Witness && h.Name != q.primary.name && !q.snapshot.Alive[h.Name].Archived[q.vm.Name].Ready
 		})
+	case isDamage(q.held) && a.VerifyError == "" && a.Verified.After(q.facts.noted.Since[client.ConditionID(q.held.Kind, q.vm.Name, q.held.Subject)]):
+		return true
 	default:
 		return !a.Proven.IsZero()
 	}

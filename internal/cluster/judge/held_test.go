@@ -12,7 +12,7 @@ import (
 )
 
 // A warning that only one copy or daemon could know of stays after a failover or a restart, whose successor knows nothing yet.
-// It ends with a proof, or when the VM is off.
+// It ends only with a proof.
 func TestWarningsNeedProofToEnd(t *testing.T) {
 	type change func(*client.VMInfo, *Facts)
 	space := func(free int64) change {
@@ -22,6 +22,8 @@ func TestWarningsNeedProofToEnd(t *testing.T) {
 	}
 	archive := func(a client.ArchiveStatus) change { return func(i *client.VMInfo, _ *Facts) { i.Archive = &a } }
 	frozen := func(_ *client.VMInfo, f *Facts) { f.Primary.GuestFrozen = true }
+	off := func(i *client.VMInfo, _ *Facts) { i.Power = false }
+	damaged := archive(client.ArchiveStatus{Risks: []client.ArchiveRisk{{Kind: client.RiskDamage}}})
 	nothing := func(*client.VMInfo, *Facts) {}
 	for name, c := range map[string]struct {
 		kind                   client.ConditionKind
@@ -31,13 +33,15 @@ func TestWarningsNeedProofToEnd(t *testing.T) {
 		"a reset":           {condition.GuestFrozen, frozen, nothing, func(_ *client.VMInfo, f *Facts) { f.Primary.PowerOns++ }},
 		"a start":           {condition.GuestFrozen, frozen, nothing, func(_ *client.VMInfo, f *Facts) { f.started++ }},
 		"room in the guest": {condition.GuestLowSpace, space(5), nothing, space(50)},
-		"a stop":            {condition.GuestLowSpace, space(5), nothing, func(i *client.VMInfo, _ *Facts) { i.Power = false }},
-		"a namesake":        {condition.GuestLowSpace, space(5), nothing, func(i *client.VMInfo, _ *Facts) { i.Made = noon }},
+		"a stop":            {condition.GuestFrozen, frozen, nothing, off},
+		"a verification": {condition.ArchiveAtRisk, damaged, func(i *client.VMInfo, _ *Facts) { i.Power, i.Archive = false, &client.ArchiveStatus{} },
+			archive(client.ArchiveStatus{Verified: noon})},
+		"a namesake": {condition.GuestLowSpace, space(5), nothing, func(i *client.VMInfo, _ *Facts) { i.Made = noon }},
 		"enough CPU time": {condition.PrimaryStarved, func(_ *client.VMInfo, f *Facts) { f.Primary.CPU = "starved" }, nothing,
 			func(_ *client.VMInfo, f *Facts) { f.Primary.CPUKnown = true }},
 		"an upload": {condition.ArchiveBehind, archive(client.ArchiveStatus{Behind: true}), archive(client.ArchiveStatus{Trouble: "no route"}),
 			archive(client.ArchiveStatus{Saved: noon})},
-		"a rehearsal": {condition.ArchiveAtRisk, archive(client.ArchiveStatus{Risks: []client.ArchiveRisk{{Kind: client.RiskDamage}}}), archive(client.ArchiveStatus{}),
+		"a rehearsal": {condition.ArchiveAtRisk, damaged, archive(client.ArchiveStatus{}),
 			archive(client.ArchiveStatus{Proven: noon})},
 	} {
 		s := &registry.Snapshot{}
@@ -53,6 +57,9 @@ func TestWarningsNeedProofToEnd(t *testing.T) {
 		got := [...]bool{warns(c.unknown), warns(c.found), warns(c.unknown), warns(c.unknown), warns(c.proven), warns(c.unknown)}
 		if want := [...]bool{false, true, true, true, false, false}; got != want {
 			t.Errorf("%s: %s is %v, want %v", name, c.kind, got, want)
+		}
+		if c.kind == condition.GuestLowSpace && (!warns(c.found) || warns(off) || !warns(c.unknown)) {
+			t.Errorf("%s: %s must rest while the VM is off, and return at its start", name, c.kind)
 		}
 	}
 }
