@@ -57,7 +57,11 @@ func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (cl
 			return client.VM{}, err
 		}
 	}
-	return n.editor.Change(ctx, name, q)
+	v, err := n.editor.Change(ctx, name, q)
+	if err == nil && (q.Settings["archive_keep"] != nil || q.Settings["archive_daily"] != nil) {
+		err = n.archives.NotePeriods(ctx, v)
+	}
+	return v, err
 }
 
 // viaServer lets a server answer for a witness, which lacks the key to the archives' secrets. The route must also exist between

@@ -47,7 +47,8 @@ type pruner struct {
 	tree *tree
 	log  []Segment
 
-	longest  Retention // of any branch
+	longest  Retention       // of any branch
+	counted  map[string]bool // the objects whose periods have counted
 	verdicts map[BaseName]error
 	failure  error          // of the bucket
 	damage   error          // of a base that stays
@@ -57,7 +58,7 @@ type pruner struct {
 // Prune deletes what is not to be kept. It can be interrupted at any point, and can run beside writers. If a base that stays is
 // damaged, it prunes all the same, and then returns that damage. A history without a base stays as it is.
 func (h *History) Prune(ctx context.Context, what Pruning, now time.Time) (done Pruned, err error) {
-	p := &pruner{Pruning: what, longest: what.Retention, verdicts: map[BaseName]error{}}
+	p := &pruner{Pruning: what, longest: what.Retention, counted: map[string]bool{}, verdicts: map[BaseName]error{}}
 	p.retained = retained{bases: map[BaseName]bool{}, logFrom: map[Run]history.Millis{}, intact: func(b BaseName) bool { return p.mark(ctx, b) }}
 	if p.now, err = h.CheckClock(ctx, now); err != nil {
 		return done, err
@@ -116,30 +117,6 @@ func (p *pruner) retain(ctx context.Context) {
 	for g, runs := range groups {
 		p.branch(runs, p.retentionOf(ctx, g.branch, branches[g.branch]))
 	}
-}
-
-// retentionOf lengthens the retention to that of a branch's VM. The newest base has the VM's present periods. It may be forged, so
-// the newest settled base counts as well.
-func (p *pruner) retentionOf(ctx context.Context, branch Branch, bases []BaseName) Retention {
-	r := p.Retention
-	if p.Of != nil && (branch != p.own.Branch || p.own.Branch == 0) {
-		bases = sortedBy(bases, func(b BaseName) history.Millis { return b.uploaded })
-		settled := slices.DeleteFunc(slices.Clone(bases), func(b BaseName) bool { return b.uploaded > p.ago(p.Keep) })
-		r = r.atLeast(p.newestRetention(ctx, bases)).atLeast(p.newestRetention(ctx, settled))
-	}
-	p.longest = p.longest.atLeast(r)
-	return r
-}
-
-// newestRetention returns the retention in the last of some bases that can be read.
-func (p *pruner) newestRetention(ctx context.Context, bases []BaseName) Retention {
-	for i := len(bases) - 1; i >= 0 && p.failure == nil; i-- {
-		b, err := p.Base(ctx, bases[i])
-		if p.notice(err); err == nil {
-			return p.Of(b)
-		}
-	}
-	return Retention{}
 }
 
 func (p *pruner) notice(err error) {
@@ -215,6 +192,11 @@ func (p *pruner) unneeded() (steps [][]string, done Pruned) {
 	}
 	for run, n := range p.tree.runs {
 		if _, hasLog := p.logFrom[run]; !hasLog && !hasBase[run] && n.uploaded < p.horizon {
+			notes = append(notes, n.name)
+		}
+	}
+	for _, n := range p.tree.periods {
+		if !p.counted[n.name] && p.Of != nil && n.uploaded < p.horizon {
 			notes = append(notes, n.name)
 		}
 	}

@@ -240,6 +240,26 @@ func TestPruningKeepsPeriodsOfVM(t *testing.T) {
 	}
 }
 
+// Periods that a VM gets while it is off count like those of a base, until a newer base is settled.
+func TestPeriodsOfVMThatIsOff(t *testing.T) {
+	w := newWorld(t, 0)
+	g := w.newGuest(1)
+	facts := g.hours(5)
+	w.now++
+	w.must(g.h.NotePeriods(t.Context(), w.now, Retention{Keep: 24 * time.Hour}))
+	w.now += 3_600_000
+	what := Pruning{Retention: Retention{Keep: time.Minute}, Of: func(*Base) Retention { return Retention{} }}
+	for range 2 {
+		_, err := w.prune(what)
+		w.must(cmp.Or(err, w.restore(facts[0])))
+	}
+	g.hours(3)
+	_, err := w.prune(what)
+	if w.must(err); w.restore(facts[0]) == nil || len(w.names(runsDir+"periods")) > 0 {
+		t.Errorf("the old periods still count, and these notes are left: %v", w.names(runsDir))
+	}
+}
+
 // A base that can't be examined ends a listing, instead of being left out.
 func TestUnreadableEntry(t *testing.T) {
 	r := newRig(t)

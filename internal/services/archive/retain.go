@@ -27,8 +27,8 @@ import (
 // Retention says what pruning keeps: every moment for a while, and a base of each day for a longer while.
 // The newest base of each branch and its log always stay.
 type Retention struct {
-	Keep  time.Duration
-	Daily time.Duration
+	Keep  time.Duration `json:"keep_ns"`
+	Daily time.Duration `json:"daily_ns"`
 }
 
 func (r Retention) atLeast(other Retention) Retention {

@@ -19,9 +19,10 @@ import (
 //	branch b              └─► run 3 ──────────    restored on a new cluster
 
 const (
-	runsDir    = "runs/"
-	runForm    = "%016x-%08x"
-	rewindForm = "rewind-%014d-%08x"
+	runsDir     = "runs/"
+	runForm     = "%016x-%08x"
+	rewindForm  = "rewind-%014d-%08x"
+	periodsForm = "periods-%014d-%08x"
 )
 
 // Branch identifies one VM of one cluster. Runs without a record, as release 0.5.0 wrote them, are on branch 0.
@@ -62,6 +63,11 @@ func (h *History) NoteRewind(ctx context.Context, at history.Millis, m Moment) e
 	return h.putJSON(ctx, runsDir+fmt.Sprintf(rewindForm, at, h.own.Branch), Rewind{m.Branch, m.Base.Run, m.Time})
 }
 
+// NotePeriods records the retention of the author's VM at a time. A base records it too, but a VM that is off takes none.
+func (h *History) NotePeriods(ctx context.Context, at history.Millis, r Retention) error {
+	return h.putJSON(ctx, runsDir+fmt.Sprintf(periodsForm, at, h.own.Branch), r)
+}
+
 // Sign records who wrote the author's runs, where the archive does not say so yet.
 func (h *History) Sign(ctx context.Context) error {
 	t, err := h.readTree(ctx)
@@ -89,6 +95,7 @@ type tree struct {
 	own     Author
 	runs    map[Run]note
 	rewinds []note     // the oldest first
+	periods []note     // likewise
 	bases   []BaseName // likewise
 }
 
@@ -96,7 +103,7 @@ type tree struct {
 type note struct {
 	name   string
 	branch Branch
-	time   history.Millis // of a rewind
+	time   history.Millis // of a rewind, or of a change of the periods
 	stored
 }
 
@@ -113,6 +120,8 @@ func (h *History) readTreeSince(ctx context.Context, since history.Millis) (t *t
 		n := note{name: runsDir + o.Name, stored: o.stored()}
 		if _, err := fmt.Sscanf(o.Name, rewindForm, &n.time, &n.branch); err == nil && o.Name == fmt.Sprintf(rewindForm, n.time, n.branch) {
 			t.rewinds = append(t.rewinds, n)
+		} else if _, err := fmt.Sscanf(o.Name, periodsForm, &n.time, &n.branch); err == nil && o.Name == fmt.Sprintf(periodsForm, n.time, n.branch) {
+			t.periods = append(t.periods, n)
 		} else if _, err := fmt.Sscanf(o.Name, runForm, &run, &n.branch); err == nil && o.Name == fmt.Sprintf(runForm, run, n.branch) {
 			if first, has := t.runs[run]; !has || n.uploaded < first.uploaded { // nobody can claim a run afterwards
 				t.runs[run] = n

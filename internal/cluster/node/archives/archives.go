@@ -322,7 +322,11 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 // lossOfSpools names the log that servers have yet to upload to an archive. They discard it when the archive is removed.
 func lossOfSpools(s *registry.Snapshot, r registry.Archive) (lost []string) {
 	for _, h := range s.Nodes {
-		reports := s.Alive[h.Name].Archived
+		alive, up := s.Alive[h.Name]
+		if !up && !h.Witness {
+			lost = append(lost, h.Name+" is down, and would discard any history that it has not uploaded yet")
+		}
+		reports := alive.Archived
 		for _, vm := range slices.Sorted(maps.Keys(reports)) {
 			if left := reports[vm]; left.Archive == r.ID && !left.Waiting.IsZero() {
 				lost = append(lost, fmt.Sprintf("%s would discard the history of %s that it has not uploaded yet", h.Name, vm))

@@ -8,9 +8,12 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/services/archive"
@@ -48,6 +51,24 @@ func runOf(s *registry.Snapshot, v client.VM, epoch uint64) archive.Run {
 func (src source) noteRewind(ctx context.Context, s *registry.Snapshot, m archive.Moment, began time.Time) error {
 	v, _ := s.VM(src.vm)
 	return src.As(authorOf(s, v)).NoteRewind(archive.RetryFor(ctx, answerTime), archive.MillisOf(began), m)
+}
+
+// NotePeriods tells the archive of a VM that does not run about the VM's periods, for those who prune it from outside.
+func (ct *Catalog) NotePeriods(ctx context.Context, v client.VM) error {
+	s, settings := ct.records.Newest(), vmspec.ArchivingOf(v.Spec)
+	hasRun := s.States[v.Name].Epoch > 0
+	if settings.Name == "" || !hasRun || observe.IsOn(s, v) {
+		return nil
+	}
+	a, err := open(unsealed(ct.records, s).Archives[settings.Name], time.Time{})
+	if err == nil {
+		periods := archive.Retention{Keep: settings.Keep, Daily: settings.Daily}
+		err = a.Of(v.Name).As(authorOf(s, v)).NotePeriods(archive.RetryFor(ctx, answerTime), archive.Now(), periods)
+	}
+	if err != nil {
+		return api.Failf(http.StatusBadGateway, "the change is stored, but tandem archive prune would not know of it: %v; repeat the command on a server that reaches the archive", err)
+	}
+	return nil
 }
 
 // retentionOf returns the retention of the VM that wrote a base.
