@@ -3,14 +3,16 @@
 package local
 
 import (
+	"crypto/rand"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
 
-// # Why does a daemon keep a file of zeros?
+// # Why does a daemon keep a file that it never reads?
 //
 // etcd ends the whole process when it can't write. So when the drive of the state directory fills up, the daemon gives back a part of
 // that file, and an operator can still delete snapshots and disks through it. If that space is used up too, the daemon gives back
@@ -64,12 +66,18 @@ func KeepReserve(state string) Room {
 
 // fillReserve ignores errors, because a daemon works without a reserve too.
 func fillReserve(path string) {
-	if f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600); err == nil {
-		defer f.Close()
-		if errors.Is(unix.Fallocate(int(f.Fd()), 0, 0, reserveSize), unix.EOPNOTSUPP) {
-			_ = f.Truncate(reserveSize)
-		}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return
 	}
+	defer f.Close()
+	var st unix.Stat_t
+	if unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, reserveSize) == nil && unix.Fstat(int(f.Fd()), &st) == nil && st.Blocks*512 >= reserveSize {
+		_ = f.Truncate(reserveSize)
+		return
+	}
+	// Some file systems lack that call, and ZFS accepts it without allocating anything. ZFS would also compress zeros away.
+	_, _ = io.CopyN(f, rand.Reader, reserveSize)
 }
 
 // CanStartEtcd reports whether the drive has room for that. It spends the reserve if that is needed.

@@ -3,6 +3,7 @@
 package local
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"testing"
@@ -35,5 +36,19 @@ func TestReserve(t *testing.T) {
 	}
 	if CanStartEtcd(state) || other.Truncate(0) != nil || !CanStartEtcd(state) || KeepReserve(state) != HasRoom {
 		t.Error("etcd starts on a full drive, or not on an empty one")
+	}
+}
+
+// On a file system that can't allocate space in advance, the reserve consists of data that no compression removes.
+func TestReserveWithoutFallocate(t *testing.T) {
+	state := t.TempDir()
+	if err := unix.Mount("ramfs", state, "ramfs", 0, ""); err != nil {
+		t.Skip("such a file system needs root:", err)
+	}
+	defer func() { _ = unix.Unmount(state, unix.MNT_DETACH) }()
+	KeepReserve(state)
+	b, err := os.ReadFile(filepath.Join(state, reserveFile))
+	if zeros := bytes.Count(b, []byte{0}); err != nil || len(b) != reserveSize || zeros > len(b)/100 {
+		t.Errorf("the reserve has %d bytes, of which %d are zeros: %v", len(b), zeros, err)
 	}
 }
