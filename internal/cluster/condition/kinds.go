@@ -134,6 +134,7 @@ const (
 	WithoutLink   Variant = "while the card's link is down"
 	WithoutDaemon Variant = "while the daemon of the primary's host does not report"
 	CommandNotRun Variant = "for a command that can't be run"
+	OnFullDrive   Variant = "while this host's drive is full"
 )
 
 // Variants are a kind's remedies for special situations.

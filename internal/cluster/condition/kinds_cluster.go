@@ -10,10 +10,11 @@ var (
 		Means:  "The daemon has just started, and has not read the cluster's records yet.",
 		Remedy: "Ask again in a few seconds."})
 	NoQuorum = clusterKinds.declare("no-quorum", Meaning{Severity: critical, Traits: OfCluster, Message: notify.Outage,
-		Means:  "This host can't use etcd, so it takes part in no failover.",
-		Impact: "The VMs here keep running, but a VM that loses its other copy meanwhile stops answering clients.",
-		Remedy: "Bring back a majority of the cluster's machines, or follow the second line of tandem status.",
-		Guide:  "run/failures.md#the-service-is-down-and-a-server-does-not-answer", Commands: []string{seeAdvice, declareDead}})
+		Means:    "This host can't use etcd, so it takes part in no failover.",
+		Impact:   "The VMs here keep running, but a VM that loses its other copy meanwhile stops answering clients.",
+		Remedy:   "Bring back a majority of the cluster's machines, or follow the second line of tandem status.",
+		Variants: Variants{OnFullDrive: "Free space on the drive that holds this host's state directory. The host then rejoins its cluster by itself."},
+		Guide:    "run/failures.md#the-service-is-down-and-a-server-does-not-answer", Commands: []string{seeAdvice, declareDead}})
 	SplitBrain = clusterKinds.declare("split-brain", Meaning{Severity: critical, Traits: OfCluster, Message: notify.ClusterAttention,
 		Means:  "Two clusters have the same VMs, and can't be joined by themselves. Neither starts a VM that the other may run.",
 		Remedy: "Decide which side keeps the VMs, and stop them on the other.",

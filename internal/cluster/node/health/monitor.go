@@ -178,6 +178,9 @@ func (hm *Monitor) Conditions(trouble string) client.Conditions {
 		return append(client.Conditions{}, v.Conditions...)
 	}
 	quorum := condition.Finding{Kind: condition.NoQuorum, Summary: "etcd is down", Evidence: trouble, Component: client.KindEtcd}
+	if hm.records.Obstacle() != nil && slices.Contains(hm.fullMachines(), hm.records.Self()) { // it has stopped its own member
+		quorum.Variant = condition.OnFullDrive
+	}
 	list := condition.List("", slices.Concat(judge.ComponentRule(hm.Components()), judge.OrderRule(hm.records.Self(), hm.FenceOrder()), judge.SplitRule(hm.Report()), judge.FullRule(hm.Report()), []condition.Finding{quorum}))
 	v.Noted.Apply(list, time.Now())
 	if read := hm.read.Load(); read != nil {
