@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,9 +40,10 @@ const (
 
 // Checks keeps the checksums of a File that any number of clients use at once.
 type Checks struct {
-	file  *File
-	base  string     // of the names of its files
-	locks rangeLocks // a change holds its range, and a change of the state holds everything
+	file   *File
+	base   string     // of the names of its files
+	served time.Time  // when a store last opened the disk before this one
+	locks  rangeLocks // a change holds its range, and a change of the state holds everything
 
 	until   atomic.Int64 // of period
 	written atomic.Bool  // since the last Tend
@@ -49,6 +51,7 @@ type Checks struct {
 	mu       sync.Mutex
 	intents  *intents // nil while the files can't be made; changed only with all ranges locked
 	trouble  error    // why they can't
+	apart    bool     // see File.isApart
 	resting  bool
 	period   busyPeriod
 	holders  int
@@ -66,15 +69,10 @@ type Checks struct {
 
 // KeepChecksums gives a disk checksums, in two files whose names begin with base. Call it before the disk is used, and then call
 // Tend about once a second. While those files can't be written, the disk works without checksums, and Trouble says why.
-// known is what Damaged has returned before the disk was last closed. It counts until those pieces are scanned again.
-func (f *File) KeepChecksums(base string, known []Damage) *Checks {
-	c := &Checks{file: f, base: base, width: changes.RegionSize}
-	for _, d := range known {
-		if d.First < f.Size() {
-			c.findings.note(d.First-d.First%PieceSize, 0, d)
-		}
-	}
-	f.sums, f.checks = &sums{}, c
+// known is what Damaged has returned before the disk was last closed. served is when any release last opened the disk, or the zero time.
+func (f *File) KeepChecksums(base string, known []Finding, served time.Time) *Checks {
+	c := &Checks{file: f, base: base, served: served, width: changes.RegionSize, findings: findings{damaged: piecesOf(known, f.Size())}}
+	f.sums, f.checks = &sums{recovers: true}, c
 	f.sums.lost.Store(true)
 	c.trouble = c.attach()
 	return c
@@ -95,12 +93,9 @@ func (c *Checks) attach() error {
 	if err = errors.Join(err, unknown); err != nil {
 		return errors.Join(err, t.file.Close())
 	}
-	if t.header.Modified <= 0 && !readBusyPeriod(t.file).explains(f, modified) {
-		t.set.Unpair()
-	}
-	damaged, _ := c.Damaged()
-	for _, d := range damaged { // new checksums would turn this damage into good data
-		t.stored.remove(d.First)
+	apart := f.isApart(t.file)
+	if !c.trusts(t, modified, apart) {
+		t.header, t.stored, t.set = intentsHeader{}, nil, &changes.Set{}
 	}
 	if err := t.openSums(c.base); err != nil {
 		return err
@@ -108,7 +103,7 @@ func (c *Checks) attach() error {
 	t.set = changes.Load([]uint64{ownPairing}, nil)
 	t.ahead = t.stored.sized(len(t.stored))
 	c.mu.Lock()
-	c.intents, c.resting, c.gaps = t, false, c.gaps || !t.sums.complete
+	c.intents, c.apart, c.resting, c.gaps = t, apart, false, c.gaps || !t.sums.complete
 	c.findings.doubtAll()
 	c.mu.Unlock()
 	f.sums.file = t.sums.file
@@ -118,6 +113,15 @@ func (c *Checks) attach() error {
 		return err
 	}
 	return nil
+}
+
+// trusts reports whether the files that were just loaded have seen all writes to a disk that has a stamp now (stamp.go).
+func (c *Checks) trusts(t *intents, modified int64, apart bool) bool {
+	period, rested := readBusyPeriod(t.file), t.header.Modified > 0
+	if apart {
+		return rested && (modified == t.header.Modified && period.Boot == bootID() || period.isLastClose(t.file, c.served))
+	}
+	return rested || period.explains(c.file, modified)
 }
 
 // detach closes the files as a crash would, with all ranges locked.
@@ -136,6 +140,9 @@ func (c *Checks) detach() {
 func (c *Checks) Trouble() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if failure := c.file.sums.failure.Load(); c.trouble == nil && failure != nil && c.file.sums.unused() {
+		return *failure
+	}
 	return c.trouble
 }
 
@@ -201,11 +208,11 @@ func (c *Checks) isQuiet(modified int64, now time.Time) bool {
 // read is File.ReadAt. It takes no lock unless the data looks damaged, which an overlapping write may have caused.
 func (c *Checks) read(b []byte, off uint64) error {
 	whole, start := wholeSectors(b, off)
-	err := c.file.read(whole, start)
+	err := c.readSound(whole, start)
 	if errors.Is(err, ErrDamaged) {
 		all := c.locks.lockAll()
 		c.beforeVerdict()
-		err = c.file.read(whole, start)
+		err = c.readSound(whole, start)
 		c.locks.unlock(all)
 	}
 	if errors.Is(err, ErrDamaged) || unreadable(err) {
@@ -219,10 +226,26 @@ func (c *Checks) read(b []byte, off uint64) error {
 	return err
 }
 
+// readSound reads whole sectors, and refuses known damage even if it has no checksums.
+func (c *Checks) readSound(b []byte, off uint64) error {
+	c.mu.Lock()
+	known := c.findings.within(off, uint64(len(b)))
+	c.mu.Unlock()
+	if err := c.file.read(b, off); err != nil {
+		return err
+	}
+	for _, f := range known {
+		for i := range f.remaining(b, off) {
+			return fmt.Errorf("read %s: byte %d: %w", c.file.f.Name(), off+uint64(i)*checksum.Sector, ErrDamaged)
+		}
+	}
+	return nil
+}
+
 // beforeVerdict rules out the causes of a mismatch that are no damage, with all ranges locked.
 func (c *Checks) beforeVerdict() {
 	if c.acceptForeign(); c.file.system == remote && !c.file.sums.unused() {
-		_ = c.file.sums.sync() // if the server has refused some checksums, this voids them all
+		_ = c.file.sums.sync() // if the server has refused some checksums, they are not used any more
 	}
 }
 
@@ -250,10 +273,10 @@ func (c *Checks) write(b []byte, off uint64) error {
 			return c.file.write(b, off)
 		}
 		if off != start {
-			err = c.file.read(whole[:checksum.Sector], start)
+			err = c.readSound(whole[:checksum.Sector], start)
 		}
 		if last := len(whole) - checksum.Sector; err == nil && (off+uint64(len(b)))%checksum.Sector != 0 {
-			err = c.file.read(whole[last:], start+uint64(last))
+			err = c.readSound(whole[last:], start+uint64(last))
 		}
 		if err != nil {
 			return err
@@ -287,11 +310,13 @@ func (c *Checks) change(off, n uint64, do func() error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.gaps = c.gaps || err != nil && !IsFull(err)
-	c.findings.doubt(off, n)
+	if c.findings.doubt(off, n); err == nil {
+		c.findings.overwritten(off, n)
+	}
 	return err
 }
 
-// announce returns when the bitmap has a range on stable storage.
+// announce returns when the bitmap has a range on stable storage. For a disk that is apart, memory has to do while that fails.
 func (c *Checks) announce(off, n uint64) error {
 	c.mu.Lock()
 	t := c.intents
@@ -315,12 +340,17 @@ func (c *Checks) announce(off, n uint64) error {
 	}
 	t.mu.Unlock()
 	c.resting = false
+	apart := c.apart
 	c.mu.Unlock()
-	if noted {
+	if noted || apart && c.file.sums.unused() {
 		return nil
 	}
 	c.extend()
-	return t.save(openWithSums)
+	err := t.save(openWithSums)
+	if apart {
+		return c.file.sums.kept(err)
+	}
+	return err
 }
 
 // extend keeps the busy period ahead of the clock.
@@ -364,13 +394,40 @@ func (c *Checks) Tend(now time.Time) {
 	}
 }
 
+// reattach tries to give checksums to a disk that has none.
 func (c *Checks) reattach(now time.Time) {
 	defer c.locks.unlock(c.locks.lockAll())
-	c.detach()
-	err := c.attach()
+	if c.file.Size() > changes.MaxDisk {
+		c.detach()
+	}
+	var err error
+	if c.acceptForeign(); c.intents == nil {
+		err = c.attach()
+	} else {
+		c.resume()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.trouble, c.settled, c.gaps = err, now, true
+	c.findings.doubtAll()
+}
+
+// resume uses the checksums again after a failure of their files, except where the disk was written. It is called with all ranges locked.
+func (c *Checks) resume() {
+	t, s := c.intents, c.file.sums
+	t.mu.Lock()
+	written := slices.Clone(t.ahead)
+	t.mu.Unlock()
+	dropCache(s.file)
+	err := errors.Join(s.eraseRegions(written), s.file.Sync())
+	if err == nil && !c.resting {
+		err = t.save(openWithSums)
+	}
+	if err != nil {
+		s.failure.Store(&err)
+		return
+	}
+	s.lost.Store(false)
 }
 
 // comeToRest rests unless a write comes in between. After a failure the disk stays busy, which is always safe.
@@ -405,10 +462,13 @@ func (c *Checks) rest() error {
 	t.mu.Lock()
 	t.ahead = nil
 	t.mu.Unlock()
-	err = t.save(modified)
+	period := busyPeriod{Rested: modified, Boot: bootID()}
+	if _, err = t.file.WriteAt(period.encode(), busyOffset); err == nil {
+		err = t.save(modified)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.resting, c.period, c.touched, c.earlier = err == nil, busyPeriod{Rested: modified}, nil, nil
+	c.resting, c.period, c.touched, c.earlier = err == nil, period, nil, nil
 	c.until.Store(0)
 	return err
 }
@@ -440,7 +500,7 @@ func (c *Checks) settle(now time.Time) {
 	t.durable.keep(t.ahead.sized(len(t.durable)))
 	t.mu.Unlock()
 	busy := c.intents == t && !c.resting
-	if busy && !c.file.device {
+	if busy {
 		c.period.Rested = 0
 		c.writePeriod()
 	}
@@ -452,8 +512,18 @@ func (c *Checks) settle(now time.Time) {
 
 func (c *Checks) close() {
 	defer c.locks.unlock(c.locks.lockAll())
-	if _, is := c.foreign(); !is { // otherwise the next start decides
-		_ = c.rest() // after a failure, the files are as after a crash
+	defer c.detach()
+	if _, is := c.foreign(); is || c.intents == nil { // the next start decides
+		return
 	}
-	c.detach()
+	if c.file.sums.unused() {
+		c.resume()
+	}
+	if c.rest() != nil || c.file.sums.unused() { // the files are as after a crash
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.period.Closed = time.Now().UnixNano()
+	c.writePeriod()
 }

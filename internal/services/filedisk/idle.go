@@ -4,6 +4,7 @@ package filedisk
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -18,6 +19,7 @@ import (
 type Idle struct {
 	file     *File
 	modified int64
+	known    damagedPieces
 	missing  map[uint64]checksum.Sums // by offset
 }
 
@@ -65,22 +67,37 @@ func (d *Idle) checkUnchanged() error {
 	return err
 }
 
-// Scan verifies the piece at an offset, and remembers the checksums that it lacks for Seal.
+// Recall takes the findings of an earlier verification, for the case that the disk has lost its checksums since.
+func (d *Idle) Recall(known []Finding) { d.known = piecesOf(known, d.Size()) }
+
+// Scan verifies the piece at an offset.
 func (d *Idle) Scan(off uint64) (Scanned, error) {
-	s, err := d.file.scan(off)
-	if changed := d.checkUnchanged(); changed != nil {
-		return s, changed
+	s, err := d.file.scan(off, d.known[off])
+	s.Next = d.known.next(s)
+	return s, cmp.Or(d.checkUnchanged(), err)
+}
+
+// Accept remembers the checksums that a piece lacks for Seal, and reports whether it has taken all. It leaves out each sector for which
+// isRight is false, because a checksum of damaged data would contradict the other copies' checksums, and nothing could decide between them.
+func (d *Idle) Accept(s Scanned, isRight func(at int, sector []byte) bool) (all bool) {
+	list, all := checksum.Blank(s.Read), true
+	for i := range s.missing.Len() {
+		switch at := i * checksum.Sector; {
+		case s.missing.At(i) == checksum.Unknown:
+		case s.piece.Damaged(i), isRight(at, s.piece.Data[at:][:checksum.Sector]):
+			list.Set(i, s.missing.At(i))
+			d.missing = with(d.missing, s.Offset, list)
+		default:
+			all = false
+		}
 	}
-	if err == nil && s.Unsealed() {
-		d.missing = with(d.missing, off, s.missing)
-	}
-	return s, err
+	return all
 }
 
 // Unsealed returns the number of pieces that wait for Seal.
 func (d *Idle) Unsealed() int { return len(d.missing) }
 
-// Seal stores the checksums that Scan has found missing.
+// Seal stores the checksums that Accept has taken.
 func (d *Idle) Seal() error {
 	return d.amend(SumsSuffix, func(f *os.File) error {
 		for off, list := range d.missing {
@@ -104,6 +121,9 @@ func (d *Idle) Repair(s Scanned, other []byte) error {
 	}
 	offered := checksum.Piece{Sums: checksum.Blank(s.Read), Data: other}
 	d.file.sums.load(offered.Sums, s.Offset)
+	for i, expected := range d.known[s.Offset].remaining(s.piece.Data, s.Offset) {
+		offered.Sums.Set(i, cmp.Or(offered.Sums.At(i), expected))
+	}
 	return d.amend("", func(f *os.File) (err error) {
 		for at := 0; at < len(other) && err == nil; at += readableUnit {
 			if unit := repairUnit(s.piece, offered, at, min(at+readableUnit, len(other))); unit != nil {

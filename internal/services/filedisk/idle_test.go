@@ -33,7 +33,7 @@ func TestIdleDisk(t *testing.T) {
 		}
 		return s
 	}
-	scan(0)
+	d.Accept(scan(0), func(int, []byte) bool { return true })
 	f.must(d.Seal())
 	f.rot(600)
 	f.must(d.Repair(scan(1), bytes.Repeat([]byte{6}, PieceSize)))
@@ -44,5 +44,31 @@ func TestIdleDisk(t *testing.T) {
 	}
 	if _, err := d.Scan(0); !errors.Is(err, ErrChanging) || !errors.Is(d.Repair(sound, right), ErrChanging) {
 		t.Errorf("the disk of a running VM is verified: %v", err)
+	}
+}
+
+// Known damage is repaired from another copy even if the disk has lost its checksums since.
+func TestIdleRepairWithoutChecksums(t *testing.T) {
+	f := newTrackedFile(t)
+	f.write(1, 512)
+	f.must(f.Close())
+	right, err := os.ReadFile(f.path)
+	f.must(err)
+	f.rot(600)
+	scan := func(known ...Finding) (*Idle, Scanned) {
+		d, err := OpenIdle(f.path)
+		f.must(err)
+		t.Cleanup(func() { d.Close() })
+		d.Recall(known)
+		s, err := d.Scan(0)
+		f.must(err)
+		return d, s
+	}
+	_, first := scan()
+	f.must(os.Truncate(f.path+SumsSuffix, sumsOffset))
+	d, again := scan(first.Finding)
+	f.must(d.Repair(again, right[:PieceSize]))
+	if _, last := scan(first.Finding); again.Sectors != 1 || !bytes.Equal(last.piece.Data, right[:PieceSize]) || last.Sectors != 0 {
+		t.Errorf("%d sectors are damaged before the repair, and %d after it", again.Sectors, last.Sectors)
 	}
 }

@@ -31,7 +31,7 @@ func (d *Damage) Add(more Damage) {
 
 // Scanned is what the drive holds in one piece of a disk.
 type Scanned struct {
-	Damage
+	Finding
 	Offset uint64
 	Read   uint64 // bytes; none in a hole
 	Next   uint64 // the next piece that may hold something, or the size of the disk
@@ -48,28 +48,38 @@ func (s Scanned) Time(rate uint64) time.Duration {
 	return time.Duration(s.Read * uint64(time.Second) / rate)
 }
 
-// scan reads the piece at an offset.
-func (f *File) scan(off uint64) (Scanned, error) {
+// scan reads the piece at an offset. A sector that has lost its checksum gets back the one that an earlier finding expects, if it is unchanged.
+func (f *File) scan(off uint64, earlier Finding) (Scanned, error) {
 	n := min(PieceSize, f.Size()-off)
 	encoded, next, err := f.inspect(off, n)
 	s := Scanned{Offset: off, Next: next}
 	if next < f.Size() {
 		s.Next -= next % PieceSize
 	}
-	if err != nil || encoded == nil {
+	if err != nil || encoded == nil && earlier.Sectors == 0 {
 		return s, err
 	}
 	s.Read = n
 	s.piece, err = checksum.Decode(encoded, n)
+	lacks := func(i int, sum checksum.Sum) {
+		if s.missing == nil {
+			s.missing = checksum.Blank(n)
+		}
+		s.missing.Set(i, sum)
+	}
+	for i, expected := range earlier.remaining(s.piece.Data, off) {
+		if s.piece.Sums.At(i) == checksum.Unknown {
+			s.piece.Sums.Set(i, expected)
+			lacks(i, expected)
+		}
+	}
 	for i := range s.piece.Sums.Len() {
-		switch {
-		case s.piece.Damaged(i):
-			s.Add(Damage{1, off + uint64(i)*checksum.Sector})
-		case s.piece.Sums.At(i) == checksum.Unknown:
-			if s.missing == nil {
-				s.missing = checksum.Blank(n)
-			}
-			s.missing.Set(i, checksum.Of(s.piece.Data[i*checksum.Sector:][:checksum.Sector]))
+		switch stored, found := s.piece.Sums.At(i), checksum.Of(s.piece.Data[i*checksum.Sector:][:checksum.Sector]); stored {
+		case found:
+		case checksum.Unknown:
+			lacks(i, found)
+		default:
+			s.add(off+uint64(i)*checksum.Sector, stored, found)
 		}
 	}
 	return s, err
@@ -89,11 +99,6 @@ func (c *Checks) Scan(off uint64, gapsOnly bool) (Scanned, error) {
 		c.beforeVerdict()
 		s, err = c.scan(all, off)
 	}
-	if err == nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.findings.note(off, s.Next, s.Damage)
-	}
 	return s, err
 }
 
@@ -101,10 +106,11 @@ func (c *Checks) scan(locked *lockedRange, off uint64) (Scanned, error) {
 	defer c.locks.unlock(locked)
 	c.mu.Lock()
 	delete(c.findings.doubted, off)
+	earlier := c.findings.damaged[off]
 	c.mu.Unlock()
-	s, err := c.file.scan(off)
+	s, err := c.file.scan(off, earlier)
 	if err == nil && c.file.sums.unused() {
-		err = cmp.Or(c.Trouble(), errors.New("its checksums could not be written"))
+		err = cmp.Or(c.Trouble(), errNoSums)
 	}
 	if err == nil && (s.Sectors > 0 || s.Unsealed()) {
 		_, isForeign := c.foreign()
@@ -114,13 +120,17 @@ func (c *Checks) scan(locked *lockedRange, off uint64) (Scanned, error) {
 		}
 		c.mu.Unlock()
 	}
-	if err == nil && s.Unsealed() {
-		err = c.file.sums.merge(s.missing, off)
-	}
-	if err != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
+	c.mu.Lock()
+	if err == nil {
+		c.findings.note(off, s.Finding)
+		s.Next = c.findings.damaged.next(s)
+	} else {
 		c.findings.doubt(off, 1)
+	}
+	c.mu.Unlock()
+	if err == nil && s.Unsealed() {
+		err = c.file.sums.add(s.missing, off)
+		c.file.sums.skipped.CompareAndSwap(false, err != nil)
 	}
 	return s, err
 }
@@ -130,15 +140,31 @@ const maxFindings = 4096
 
 // findings are the pieces of a disk that are known to be damaged. One is forgotten only when a scan finds it sound.
 type findings struct {
-	damaged map[uint64]Damage // by offset
-	doubted map[uint64]bool   // pieces that must be scanned: a read has failed there, or they are damaged and were written
+	damaged damagedPieces
+	doubted map[uint64]bool // pieces that must be scanned: a read has failed there, or they are damaged and were written
 }
 
-// note takes the result of a scan that has found nothing between off and next but the damage at off.
-func (l *findings) note(off, next uint64, d Damage) {
-	maps.DeleteFunc(l.damaged, func(at uint64, _ Damage) bool { return at >= off && at < next })
-	if d.Sectors > 0 && len(l.damaged) < maxFindings {
-		l.damaged = with(l.damaged, off, d)
+// note takes the result of a scan of the piece at an offset.
+func (l *findings) note(off uint64, f Finding) {
+	if delete(l.damaged, off); f.Sectors > 0 && len(l.damaged) < maxFindings {
+		l.damaged[off] = f
+	}
+}
+
+// within returns the findings of the pieces that a range touches.
+func (l *findings) within(off, n uint64) (list []Finding) {
+	for at := off - off%PieceSize; at < off+n && len(l.damaged) > 0; at += PieceSize {
+		if f, is := l.damaged[at]; is {
+			list = append(list, f)
+		}
+	}
+	return list
+}
+
+// overwritten notes that a range holds what a client has written, even if that equals the bad content.
+func (l *findings) overwritten(off, n uint64) {
+	for _, f := range l.within(off, n) {
+		l.damaged[f.First-f.First%PieceSize] = f.without(func(at uint64, _ checksum.Sum) bool { return at >= off && at < off+n })
 	}
 }
 
@@ -171,7 +197,7 @@ func with[V any](m map[uint64]V, key uint64, value V) map[uint64]V {
 }
 
 // Damaged returns the damage of each piece, in ascending order. If the list is full, there may be more.
-func (c *Checks) Damaged() (list []Damage, full bool) {
+func (c *Checks) Damaged() (list []Finding, full bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, off := range slices.Sorted(maps.Keys(c.findings.damaged)) {
@@ -191,6 +217,6 @@ func (c *Checks) Doubted() []uint64 {
 func (c *Checks) TakeGaps() (gaps bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	gaps, c.gaps = c.gaps, false
+	gaps, c.gaps = c.file.sums.skipped.Swap(false) || c.gaps, false
 	return gaps
 }

@@ -68,12 +68,6 @@ func (r regions) covers(offset, length uint64) bool {
 	return true
 }
 
-func (r regions) remove(offset uint64) {
-	if i := offset / changes.RegionSize; i/8 < uint64(len(r)) {
-		r[i/8] &^= 1 << (i % 8)
-	}
-}
-
 func (r regions) hasAny(offset, length uint64) bool {
 	for i := offset / changes.RegionSize; i*changes.RegionSize < offset+length && i/8 < uint64(len(r)); i++ {
 		if r[i/8]>>(i%8)&1 != 0 {

@@ -23,6 +23,12 @@ import (
 // file, or the kernel's count of the sectors written to a block device. A disk at rest records its exact stamp. While
 // it is written, it records a period instead, and extends that a little ahead of its writes. A stamp that fits neither
 // makes all checksums void, so a doubt costs checksums and never makes good data look damaged.
+//
+// # Why does a disk on another drive than its checksums need an orderly close?
+//
+// Such a disk is written also while the drive of its checksums fails, and those can be restored without it. So their files may describe
+// an earlier time, and only an exact stamp of the same boot disproves that. A device's count even starts again at each boot. Otherwise
+// the checksums count only if a store has closed them, and has neither served the disk nor had their files replaced since.
 
 // stamp returns what identifies the disk's file or device, and a positive number that every write to it changes.
 func (f *File) stamp() (inode uint64, modified int64, err error) {
@@ -60,7 +66,7 @@ func (f *File) deviceStamp() (id uint64, modified int64, err error) {
 	return uint64(crc32.ChecksumIEEE([]byte(name))), since<<countBits | count%(1<<countBits), err
 }
 
-// isUnchanged reports whether two stamps show no write in between.
+// isUnchanged reports whether two stamps show no write in between. A count that has restarted shows nothing about the time before.
 func (f *File) isUnchanged(before, now int64) bool {
 	restarted := f.device && before>>countBits != now>>countBits
 	return before == now || restarted && now%(1<<countBits) == 0
@@ -76,6 +82,7 @@ var bootID = sync.OnceValue(func() uint32 {
 type busyPeriod struct {
 	Rested      int64 // the stamp at rest; 0 for a file once the bitmap has forgotten a later write
 	From, Until int64 // times in nanoseconds
+	Closed      int64 // the time of an orderly close, or 0
 	Boot        uint32
 }
 
@@ -104,14 +111,26 @@ func readBusyPeriod(bitmap io.ReaderAt) (p busyPeriod) {
 	return p
 }
 
-// explains reports whether the disk's own writes account for a stamp.
+// explains reports whether a file's own writes account for a stamp.
 func (p busyPeriod) explains(f *File, modified int64) bool {
-	if f.device {
-		return p.Rested > 0 && f.isUnchanged(p.Rested, modified)
-	}
 	from, until := max(p.From-int64(coarseStamp), p.Until-int64(busyDoubt)), p.Until
 	if p.Boot != bootID() || f.system == remote {
 		from, until = from-int64(busyDoubt), until+int64(busyDoubt)
 	}
 	return modified == p.Rested || modified >= from && modified <= until
+}
+
+// isLastClose reports whether the period was written to a bitmap's file by an orderly close, after the disk was last served. No program can
+// set the time of a file's last status change, so a file that was copied or restored has a later one.
+func (p busyPeriod) isLastClose(bitmap *os.File, served time.Time) bool {
+	var st unix.Stat_t
+	closed := time.Unix(0, p.Closed)
+	return unix.Fstat(int(bitmap.Fd()), &st) == nil && st.Ctim == st.Mtim && time.Unix(st.Ctim.Unix()).Sub(closed).Abs() < coarseStamp && !served.After(closed)
+}
+
+// isApart reports whether a disk may be written while a file of its checksums can't.
+func (f *File) isApart(state *os.File) bool {
+	var ours, theirs unix.Stat_t
+	known := unix.Fstat(int(f.f.Fd()), &ours) == nil && unix.Fstat(int(state.Fd()), &theirs) == nil
+	return f.device || !f.readOnly && (!known || ours.Dev != theirs.Dev)
 }

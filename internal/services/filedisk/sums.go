@@ -40,10 +40,17 @@ const (
 // ErrDamaged is wrapped by the error of a read whose data does not match its checksums.
 var ErrDamaged = errors.New("the data does not match its checksum; 'tandem disk verify' repairs it if another copy is sound")
 
+var errNoSums = errors.New("its checksums could not be written")
+
 // sums is that file. A nil *sums knows no checksum and stores none.
 type sums struct {
 	file *os.File
 	lost atomic.Bool // the file could not be kept up to date, and is not used any more
+
+	// recovers says that Checks erases the wrong checksums before it uses a lost file again, so the others can stay.
+	recovers bool
+	failure  atomic.Pointer[error] // why such a file was lost
+	skipped  atomic.Bool           // some data has got no checksums, because the file did not take them
 
 	complete bool // none was forgotten when the file was opened
 }
@@ -66,7 +73,7 @@ func openSums(path string, t *intents) (*sums, error) {
 	case s.closedWith(t):
 		s.complete = true
 	case t.header.Modified == openWithSums && t.set.Paired():
-		err = s.forgetRegions(t.stored)
+		err = s.kept(s.eraseRegions(t.stored))
 	default:
 		err = s.forgetAll()
 	}
@@ -84,12 +91,12 @@ func (s *sums) closedWith(t *intents) bool {
 	return err == nil && t.header.Modified > 0 && bytes.Equal(got, want)
 }
 
-func (s *sums) forgetRegions(bits []byte) error {
+func (s *sums) eraseRegions(bits []byte) error {
 	for i := range uint64(len(bits)) * 8 {
 		if bits[i/8]>>(i%8)&1 == 0 {
 			continue
 		}
-		if err := s.forget(i*changes.RegionSize, changes.RegionSize); err != nil {
+		if err := s.erase(i*changes.RegionSize, changes.RegionSize); err != nil {
 			return err
 		}
 	}
@@ -102,6 +109,11 @@ func (s *sums) forgetAll() error { return errors.Join(s.file.Truncate(0), s.file
 // That is an error only if wrong ones might remain.
 func (s *sums) kept(err error) error {
 	if err == nil {
+		return nil
+	}
+	if s.recovers {
+		s.failure.Store(&err)
+		s.lost.Store(true)
 		return nil
 	}
 	s.lost.Store(true)
@@ -120,20 +132,30 @@ func (s *sums) load(list checksum.Sums, off uint64) {
 	}
 }
 
+// store takes the checksums of a write. If the file has no room for them, only that range goes without.
 func (s *sums) store(list checksum.Sums, off uint64) error {
-	if s.unused() {
+	if _, err := s.file.WriteAt(list, sumsPlace(off)); err == nil {
 		return nil
 	}
-	_, err := s.file.WriteAt(list, sumsPlace(off))
-	return s.kept(err)
+	s.skipped.Store(true)
+	return s.forget(off, uint64(list.Len())*checksum.Sector)
 }
 
 // merge stores those checksums of a list that are known.
 func (s *sums) merge(list checksum.Sums, off uint64) error {
+	if s.unused() {
+		return nil
+	}
+	return s.kept(s.add(list, off))
+}
+
+// add is merge for checksums that were missing, so a failure leaves no wrong one.
+func (s *sums) add(list checksum.Sums, off uint64) error {
 	stored := make(checksum.Sums, len(list))
 	s.load(stored, off)
 	stored.Merge(list)
-	return s.store(stored, off)
+	_, err := s.file.WriteAt(stored, sumsPlace(off))
+	return err
 }
 
 // hasAll reports whether each sector of a range has a checksum.
@@ -177,10 +199,27 @@ func (s *sums) forget(off, n uint64) error {
 	if s.unused() || n == 0 {
 		return nil
 	}
+	return s.kept(s.erase(off, n))
+}
+
+func (s *sums) erase(off, n uint64) error {
 	start, end := sumsPlace(off), sumsPlace(off+n+checksum.Sector-1)
-	return s.kept(retry(func() error {
+	err := retry(func() error {
 		return unix.Fallocate(int(s.file.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, start, end-start)
-	}))
+	})
+	if !unsupported(err) {
+		return err
+	}
+	b := make([]byte, min(end-start, int64(len(zeros)))) // the file system has no holes to punch, as with NFS 3
+	for err = nil; start < end && err == nil; start += int64(len(b)) {
+		var got int
+		if got, err = s.file.ReadAt(b[:min(end-start, int64(len(b)))], start); !bytes.Equal(b[:got], zeros[:got]) {
+			if _, err := s.file.WriteAt(zeros[:got], start); err != nil {
+				return err
+			}
+		}
+	}
+	return ignoreEOF(err)
 }
 
 // next returns the first byte of the disk at or after off that may have a checksum, or the disk's size.
@@ -194,10 +233,15 @@ func (s *sums) next(off, size uint64) uint64 {
 
 // sync makes all checksums durable, or none.
 func (s *sums) sync() error {
-	if s.lost.Load() {
-		return s.forgetAll()
+	if !s.lost.Load() {
+		if err := s.kept(retry(func() error { return unix.Fdatasync(int(s.file.Fd())) })); !s.lost.Load() {
+			return err
+		}
 	}
-	return s.kept(retry(func() error { return unix.Fdatasync(int(s.file.Fd())) }))
+	if s.recovers {
+		return errNoSums
+	}
+	return s.forgetAll()
 }
 
 // finish notes that the checksums describe the disk as it was modified last.
@@ -205,10 +249,8 @@ func (s *sums) finish(modified int64) error {
 	if err := s.sync(); err != nil {
 		return err
 	}
-	if _, err := s.file.WriteAt(sumsHeader(modified), 0); err != nil {
-		return s.kept(err)
-	}
-	return s.sync()
+	_, err := s.file.WriteAt(sumsHeader(modified), 0)
+	return errors.Join(s.kept(err), s.sync())
 }
 
 // Checker checks what is read from the file of a Tracked disk that no VM has open. Its zero value accepts everything.

@@ -149,7 +149,7 @@ func (s *store) removeExport(name string, from wire.User) error {
 	}
 	notes, _ := filepath.Glob(strings.TrimSuffix(x.state, ".epoch") + "@*.epoch") // of VMs that shared it
 	for _, suffix := range []string{filedisk.IntentsSuffix, filedisk.SumsSuffix, verifiedSuffix} {
-		notes = append(notes, filepath.Join(x.temp, x.name+suffix))
+		notes = append(notes, x.checksBase()+suffix)
 	}
 	for _, path := range append(notes, x.state, x.ownerFile) {
 		err = errors.Join(err, os.RemoveAll(path))

@@ -101,6 +101,7 @@ func (s *store) openExport(e Export) (*export, error) {
 		return nil, fmt.Errorf("export %s: %w", e.Name, err)
 	}
 	x := &export{name: e.Name, path: e.Path, raw: e.Raw, device: f.Device(), disk: f, temp: cmp.Or(s.cfg.StateDir, beside), readOnly: e.ReadOnly, allowUnprotected: s.cfg.AllowUnprotected, conns: map[*conn]struct{}{}}
+	served := x.lastServed()
 	if !e.ReadOnly {
 		err = x.openState(s.cfg.StateDir, beside, f.Device())
 	}
@@ -108,7 +109,7 @@ func (s *store) openExport(e Export) (*export, error) {
 		f.Close()
 		return nil, fmt.Errorf("export %s: %w", e.Name, err)
 	}
-	x.verifier = s.startVerifier(e.Name, filepath.Join(x.temp, e.Name), f)
+	x.verifier = s.startVerifier(x, f, served)
 	s.log.Info("export opened", "export", e.Name, "path", e.Path, "bytes", f.Size(), "epoch", x.newest.epoch)
 	return x, nil
 }

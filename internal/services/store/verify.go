@@ -9,6 +9,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -22,6 +23,8 @@ import (
 // Each export has checksums (filedisk.Checks), and a verifier that reads it: at first, every 30 days, and when a client asks.
 
 const (
+	// checksInfix follows an export's name in the names of the files of its checksums. They may lie among an operator's own files.
+	checksInfix    = "@tandem"
 	verifiedSuffix = ".verified"
 
 	verifyEvery = 30 * 24 * time.Hour
@@ -30,13 +33,13 @@ const (
 	saveEvery   = time.Minute // the progress of a verification
 )
 
-// verification is the content of the file NAME.verified.
+// verification is the content of the file NAME@tandem.verified.
 type verification struct {
-	Ended   time.Time         `json:"ended,omitzero"` // the last one that has read everything
-	Pass    pass              `json:"pass,omitzero"`
-	Gaps    bool              `json:"gaps,omitempty"` // a pass is due, because data may lack checksums
-	Damaged []filedisk.Damage `json:"damaged,omitempty"`
-	Crowded bool              `json:"crowded,omitempty"` // the last pass has found more than Damaged can hold
+	Ended   time.Time          `json:"ended,omitzero"` // the last one that has read everything
+	Pass    pass               `json:"pass,omitzero"`
+	Gaps    bool               `json:"gaps,omitempty"` // a pass is due, because data may lack checksums
+	Damaged []filedisk.Finding `json:"damaged,omitempty"`
+	Crowded bool               `json:"crowded,omitempty"` // the last pass has found more than Damaged can hold
 }
 
 // pass is a reading of a disk that is in progress. The zero value is none.
@@ -70,13 +73,25 @@ type verifier struct {
 	failedAt time.Time
 }
 
-// startVerifier gives checksums to the disk of an export, in files whose names begin with base.
-func (s *store) startVerifier(name, base string, f *filedisk.File) *verifier {
+// checksBase returns how the paths of the files of an export's checksums begin.
+func (x *export) checksBase() string { return filepath.Join(x.temp, x.name+checksInfix) }
+
+// lastServed returns when a store last opened an export for writing, or the zero time. Every release rewrites the epoch file then.
+func (x *export) lastServed() time.Time {
+	if info, err := os.Stat(filepath.Join(x.temp, x.name+".epoch")); err == nil {
+		return info.ModTime()
+	}
+	return time.Time{}
+}
+
+// startVerifier gives checksums to the disk of an export. served is what lastServed has returned before the export was opened.
+func (s *store) startVerifier(x *export, f *filedisk.File, served time.Time) *verifier {
+	name, base := x.name, x.checksBase()
 	v := &verifier{name: name, path: base + verifiedSuffix, size: f.Size, log: s.log.With("export", name), turn: s.verifying, asked: make(chan struct{}, 1)}
 	if b, err := os.ReadFile(v.path); err != nil || json.Unmarshal(b, &v.record) != nil {
 		v.record = verification{} // so everything is read now
 	}
-	v.checks = f.KeepChecksums(base, v.record.Damaged)
+	v.checks = f.KeepChecksums(base, v.record.Damaged, served)
 	if err := v.checks.Trouble(); err != nil {
 		v.log.Warn("the export has no checksums until its state directory takes them", "error", err)
 	}
@@ -112,19 +127,24 @@ func (v *verifier) run(ctx context.Context) {
 	v.mu.Lock()
 	saved, savedAt, hasTurn := v.record, time.Now(), false
 	v.mu.Unlock()
+	var pause time.Duration // between two saves, so that a long list of damage does not stall the pass
 	for {
 		v.rescanDoubted(ctx)
 		record, passes := v.plan(time.Now())
 		unmoved := record
 		unmoved.Pass.Next = saved.Pass.Next
-		if ends := ctx.Err() != nil; !record.equal(saved) && (ends || !unmoved.equal(saved) || time.Since(savedAt) > saveEvery) {
-			v.save(record, saved)
-			saved, savedAt = record, time.Now()
+		since, ends := time.Since(savedAt), ctx.Err() != nil
+		if isDue := !unmoved.equal(saved) && since >= pause || since > saveEvery; !record.equal(saved) && (isDue || ends) {
+			began := time.Now()
+			if pause = saveEvery; v.save(record, saved) {
+				saved, pause = record, 4*time.Since(began)
+			}
+			savedAt = time.Now()
 		}
 		p := record.Pass
-		hasTurn = v.takeTurn(hasTurn, p.runs() && !p.Asked && ctx.Err() == nil)
+		hasTurn = v.takeTurn(hasTurn, p.runs() && !p.Asked && !ends)
 		switch {
-		case ctx.Err() != nil:
+		case ends:
 			return
 		case p.runs() && (p.Asked || hasTurn):
 			v.sleep(ctx, v.step(p, passes), v.asked)
@@ -135,7 +155,7 @@ func (v *verifier) run(ctx context.Context) {
 }
 
 func (r verification) equal(o verification) bool {
-	return r.Ended.Equal(o.Ended) && r.Pass == o.Pass && r.Gaps == o.Gaps && r.Crowded == o.Crowded && slices.Equal(r.Damaged, o.Damaged)
+	return r.Ended.Equal(o.Ended) && r.Pass == o.Pass && r.Gaps == o.Gaps && r.Crowded == o.Crowded && slices.EqualFunc(r.Damaged, o.Damaged, filedisk.Finding.Equal)
 }
 
 // takeTurn takes or returns the store's turn without waiting, and reports whether this export has it.
@@ -176,13 +196,21 @@ func (v *verifier) plan(now time.Time) (_ verification, passes int) {
 	r.Damaged, r.Crowded, r.Gaps = damaged, r.Crowded || full, v.checks.TakeGaps() || r.Gaps
 	isOld := now.Sub(r.Ended).Abs() >= verifyEvery
 	switch {
-	case r.Pass.runs(), v.checks.Trouble() != nil, now.Sub(v.failedAt) < verifyAgain:
+	case r.Pass.runs(), v.checks.Trouble() != nil, now.Sub(v.failedAt) < v.retryTime():
 	case isOld, r.Crowded && len(damaged) == 0:
 		v.begin(pass{Rate: checksum.DefaultVerifyRate})
 	case r.Gaps:
 		v.begin(pass{Rate: checksum.DefaultVerifyRate, GapsOnly: true})
 	}
 	return *r, v.passes
+}
+
+// retryTime returns how long no pass begins by itself after one has failed, with v.mu held.
+func (v *verifier) retryTime() time.Duration {
+	if filedisk.IsFull(v.failure) {
+		return saveEvery
+	}
+	return verifyAgain
 }
 
 // begin replaces the pass, with v.mu held.
@@ -225,19 +253,22 @@ func (v *verifier) abort(why error) {
 	v.passes, v.failure, v.failedAt = v.passes+1, why, time.Now()
 }
 
-func (v *verifier) save(r, before verification) {
+// save reports whether the record was written.
+func (v *verifier) save(r, before verification) bool {
 	if d, was := sum(r.Damaged), sum(before.Damaged); d.Sectors > was.Sectors {
 		v.log.Error("the export is damaged: check this host's drives, and restore the disk", "sectors", d.Sectors, "first_byte", d.First)
 	}
 	b, _ := json.Marshal(r) // it has only plain fields
-	if err := atomicfile.Write(v.path, 0o600, b); err != nil && v.checks.Trouble() == nil {
+	err := atomicfile.Write(v.path, 0o600, b)
+	if err != nil && v.checks.Trouble() == nil {
 		v.log.Warn("the result of a verification could not be saved", "error", err)
 	}
+	return err == nil
 }
 
-func sum(list []filedisk.Damage) (all filedisk.Damage) {
+func sum(list []filedisk.Finding) (all filedisk.Damage) {
 	for _, d := range list {
-		all.Add(d)
+		all.Add(d.Damage)
 	}
 	return all
 }
@@ -267,6 +298,9 @@ func (v *verifier) answer(q wire.Verify) wire.Verified {
 	}
 	if v.failure != nil {
 		a.Error = v.failure.Error()
+	}
+	if trouble == nil && filedisk.IsFull(v.failure) { // some sectors have got no checksums
+		trouble = v.failure
 	}
 	if trouble != nil {
 		a.Unchecked = trouble.Error()

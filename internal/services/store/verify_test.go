@@ -5,14 +5,16 @@ package store
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"tandem/internal/host/nbd"
 	"tandem/internal/services/filedisk"
@@ -118,7 +120,7 @@ func TestOldDiskIsSealedAndVerified(t *testing.T) {
 
 // crash stops a store, and leaves the files of its checksums as they were before.
 func (s *server) crash(t *testing.T) {
-	base, kept := filepath.Join(s.exports[0].temp, "disk"), map[string][]byte{}
+	base, kept := s.exports[0].checksBase(), map[string][]byte{}
 	for _, suffix := range []string{filedisk.IntentsSuffix, filedisk.SumsSuffix} {
 		b, err := os.ReadFile(base + suffix)
 		succeed(t, err)
@@ -178,27 +180,199 @@ func TestOnlyDamageIsDamage(t *testing.T) {
 	}
 }
 
-// A block device has checksums too, and the kernel's counters tell a program's write from damage.
-func TestChecksumsOfDevice(t *testing.T) {
-	backing := newDisk(t)
-	out, err := exec.Command("losetup", "--find", "--show", backing).Output()
+// loopDevice returns a block device, its file, and a function that makes the kernel count its writes from zero again, as a reboot does.
+func loopDevice(t *testing.T) (device, backing string, reboot func()) {
+	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
 	if err != nil {
 		t.Skip("a loop device needs root:", err)
 	}
-	device := strings.TrimSpace(string(out))
-	t.Cleanup(func() { succeed(t, exec.Command("losetup", "--detach", device).Run()) })
-	cfg := Config{Exports: []Export{{Name: "disk", Path: device}}, StateDir: t.TempDir(), Direct: true}
-	s := start(t, cfg, nil)
-	entered(t, s.addr, "disk").put(0, ones)
+	t.Cleanup(func() { control.Close() })
+	number := 1000 + os.Getpid()%100_000 // no other test takes such a high one
+	device, backing = fmt.Sprint("/dev/loop", number), newDisk(t)
+	attach := func() {
+		succeed(t, unix.IoctlSetInt(int(control.Fd()), unix.LOOP_CTL_ADD, number))
+		if err := exec.Command("losetup", device, backing).Run(); err != nil {
+			t.Skip("a new loop device can't be used:", err, unix.IoctlSetInt(int(control.Fd()), unix.LOOP_CTL_REMOVE, number))
+		}
+	}
+	detach := func() {
+		succeed(t, exec.Command("losetup", "--detach", device).Run())
+		for errors.Is(unix.IoctlSetInt(int(control.Fd()), unix.LOOP_CTL_REMOVE, number), unix.EBUSY) { // udev may still look at it
+			time.Sleep(time.Millisecond)
+		}
+	}
+	attach()
+	t.Cleanup(detach)
+	return device, backing, func() { detach(); attach() }
+}
+
+func copyTree(t *testing.T, from, to string) {
+	succeed(t, exec.Command("cp", "-a", from+"/.", to).Run())
+}
+
+// A block device has checksums too, and the kernel's counters tell a program's write from damage. The checksums outlast a reboot,
+// unless their files may have missed writes before it.
+func TestChecksumsOfDevice(t *testing.T) {
+	device, backing, reboot := loopDevice(t)
+	for name, c := range map[string]struct {
+		happen  func(t *testing.T, s *server, state string)
+		damaged bool
+	}{
+		"damage":               {func(t *testing.T, s *server, _ string) { s.stop(); scribble(t, backing, 9, 7) }, true},
+		"damage and a reboot":  {func(t *testing.T, s *server, _ string) { s.stop(); scribble(t, backing, 9, 7); reboot() }, true},
+		"written by a program": {func(t *testing.T, s *server, _ string) { s.stop(); scribble(t, device, 9, 7) }, false},
+		"served by an earlier release": {func(t *testing.T, s *server, _ string) {
+			s.stop()
+			succeed(t, os.Chtimes(s.exports[0].state, time.Time{}, time.Now()))
+			scribble(t, device, 9, 7)
+			reboot()
+		}, false},
+		"its state is restored": {func(t *testing.T, s *server, state string) {
+			saved := t.TempDir()
+			s.stop()
+			copyTree(t, state, saved)
+			scribble(t, device, 9, 7)
+			reboot()
+			copyTree(t, saved, state)
+		}, false},
+		"its state is rolled back to a time when the store ran": {func(t *testing.T, s *server, _ string) {
+			s.exports[0].verifier.stop()
+			s.exports[0].verifier.checks.Tend(time.Now())
+			s.crash(t)
+			scribble(t, device, 9, 7)
+			reboot()
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := Config{Exports: []Export{{Name: "disk", Path: device}}, StateDir: t.TempDir(), Direct: true}
+			s := start(t, cfg, nil)
+			s.putAndLeave(t, 0, ones)
+			c.happen(t, s, cfg.StateDir)
+			if s = start(t, cfg, nil); entered(t, s.addr, "disk").canRead(0, 4096) == c.damaged {
+				t.Errorf("damaged should be %v", c.damaged)
+			}
+		})
+	}
+}
+
+func (s *server) putAndLeave(t *testing.T, off uint64, data []byte) {
+	c := entered(t, s.addr, "disk")
+	c.put(off, data)
+	c.Close()
+	for s.exports[0].user() != nil {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// damagedDisk returns a disk with data in the first 128 KiB of its second MiB, in which a store has found damage.
+func damagedDisk(t *testing.T, damage func(path string)) (path string) {
+	path = newDisk(t)
+	s := serveDisk(t, path)
+	s.putAndLeave(t, 1<<20, bytes.Repeat(ones, 32))
 	s.stop()
-	scribble(t, backing, 9, 7)
-	if s = start(t, cfg, nil); entered(t, s.addr, "disk").canRead(0, 4096) {
-		t.Error("damaged data was served")
+	damage(path)
+	s = serveDisk(t, path)
+	if v := s.verifyNow(t); v.Damaged == 0 {
+		t.Fatalf("the store has found nothing: %+v", v)
 	}
 	s.stop()
-	scribble(t, device, 9, 8)
-	if s = start(t, cfg, nil); !entered(t, s.addr, "disk").canRead(0, 4096) {
-		t.Error("what a program has written counts as damage")
+	return path
+}
+
+// Known damage outlasts the loss of all checksums, for as long as the sector keeps its bad content.
+func TestKnownDamageOutlastsChecksums(t *testing.T) {
+	for name, c := range map[string]struct {
+		command string
+		damaged bool
+	}{
+		"touched":           {`touch -d tomorrow "$0"`, true},
+		"copied":            {`cp -a "$0" "$0.new" && mv "$0.new" "$0"`, true},
+		"written beside it": {`printf x | dd of="$0" bs=1 seek=1050000 conv=notrunc`, true},
+		"repaired":          {`printf '\001' | dd of="$0" bs=1 seek=1049176 conv=notrunc`, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := damagedDisk(t, func(path string) { rot(t, path, 1<<20+600) })
+			succeed(t, exec.Command("sh", "-c", c.command, path).Run())
+			s := serveDisk(t, path)
+			client := entered(t, s.addr, "disk")
+			if client.canRead(1<<20+512, 512) == c.damaged || s.verifyNow(t).Damaged > 0 != c.damaged || client.canRead(1<<20+512, 512) == c.damaged {
+				t.Errorf("damaged should be %v", c.damaged)
+			}
+			if !client.canRead(1<<20+1024, 4096) {
+				t.Error("sound data can't be read")
+			}
+		})
+	}
+}
+
+// Data that a file system has lost stays damaged although it is a hole, until a client writes there, even if it writes zeros.
+func TestLostDataStaysDamaged(t *testing.T) {
+	path := damagedDisk(t, func(path string) {
+		succeed(t, exec.Command("sh", "-c", `touch -r "$0" "$0.time" && fallocate -p -o 1M -l 1M "$0" && touch -r "$0.time" "$0"`, path).Run())
+	})
+	succeed(t, os.Chtimes(path, time.Time{}, time.Now().Add(-time.Hour)))
+	s := serveDisk(t, path)
+	c := entered(t, s.addr, "disk")
+	if v := s.verifyNow(t); v.Damaged != 256 || c.canRead(1<<20, 512) {
+		t.Errorf("the hole passes as data: %+v", v)
+	}
+	if c.put(1<<20, make([]byte, 512)); !c.canRead(1<<20, 512) || c.canRead(1<<20+512, 512) {
+		t.Error("the write has ended the wrong damage")
+	}
+}
+
+// A crash that separates a write from its checksum does not make it look damaged, even right beside known damage.
+func TestCrashBesideDamage(t *testing.T) {
+	const at = 1<<20 + 65536
+	path := damagedDisk(t, func(path string) { rot(t, path, 1<<20+600) })
+	s := serveDisk(t, path)
+	s.exports[0].verifier.stop() // so that the disk does not come to rest
+	sums := s.exports[0].checksBase() + filedisk.SumsSuffix
+	before, err := os.ReadFile(sums)
+	succeed(t, err)
+	s.putAndLeave(t, at, bytes.Repeat([]byte{2}, 4096))
+	s.crash(t)
+	succeed(t, os.WriteFile(sums, before, 0o600))
+	if c := entered(t, serveDisk(t, path).addr, "disk"); !c.canRead(at, 4096) || c.canRead(1<<20, 4096) {
+		t.Error("good data can't be read, or damaged data can")
+	}
+}
+
+// A full state drive costs only the checksums of what is written meanwhile. The store says so, and adds them when there is room.
+func TestFullStateDrive(t *testing.T) {
+	path, state := newDisk(t), t.TempDir()
+	if err := unix.Mount("tmpfs", state, "tmpfs", 0, "size=1m"); err != nil {
+		t.Skip("a small file system needs root:", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(state, unix.MNT_DETACH) })
+	s := start(t, Config{Exports: []Export{{Name: "disk", Path: path}}, StateDir: state}, nil)
+	c, filler := entered(t, s.addr, "disk"), filepath.Join(state, "filler")
+	c.put(1<<20, ones)
+	_ = os.WriteFile(filler, make([]byte, 2<<20), 0o600) // it does not fit
+	c.put(3<<20, bytes.Repeat(ones, 768))                // its checksums need more than the pages that a replaced record may free
+	if rot(t, path, 1<<20); c.canRead(1<<20, 4096) || !c.canRead(5<<20, 4096) || s.verifyNow(t).Unchecked == "" {
+		t.Error("damaged data is served, good data is not, or the store is silent")
+	}
+	succeed(t, os.Remove(filler))
+	v := s.verifyNow(t)
+	if rot(t, path, 5<<20); v.Unchecked != "" || c.canRead(5<<20, 4096) {
+		t.Errorf("the checksums were not added: %+v", v)
+	}
+}
+
+// An operator's own files beside a disk stay as they are.
+func TestFilesBesideDiskStay(t *testing.T) {
+	path, suffixes := newDisk(t), []string{filedisk.SumsSuffix, filedisk.IntentsSuffix, verifiedSuffix}
+	for _, suffix := range suffixes {
+		succeed(t, os.WriteFile(path+suffix, ones, 0o600))
+	}
+	s := serveDisk(t, path)
+	s.verifyNow(t)
+	s.stop()
+	for _, suffix := range suffixes {
+		if b, err := os.ReadFile(path + suffix); !bytes.Equal(b, ones) {
+			t.Errorf("disk%s was changed: %v", suffix, err)
+		}
 	}
 }
 

@@ -102,7 +102,7 @@ func (r *scrubbed) followPrimary(completed *client.VerifyRun, isPrimary bool, no
 		r.InUse, r.Damage.Found = true, now // this makes a verification due
 	}
 	if completed != nil && completed.Ended.After(cmp.Or(r.Damage.Found, r.Ended)) && (isPrimary || completed.Copies > 1) {
-		r.Ended, r.Damage, r.InUse, r.Followed = completed.Ended, client.Damage{}, false, true // the run reports what it has left
+		r.Ended, r.Damage, r.Findings, r.InUse, r.Followed = completed.Ended, client.Damage{}, nil, false, true // the run reports what it has left
 	}
 }
 

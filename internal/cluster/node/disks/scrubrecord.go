@@ -15,6 +15,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/services/filedisk"
 )
 
 // scrubFile is in the state directory, and has a JSON list of scrubbed.
@@ -44,6 +45,8 @@ type scrubbed struct {
 	Damage   client.Damage `json:"damage,omitzero"`
 	InUse    bool          `json:"in_use,omitempty"`   // by a VM, since the damage was found
 	Followed bool          `json:"followed,omitempty"` // Ended is that of a primary's run
+
+	Findings []filedisk.Finding `json:"findings,omitempty"` // the content of a disk's damage
 }
 
 func (r scrubbed) isDamaged() bool { return r.Damage.Kind != "" && !r.Damage.Repaired }
