@@ -64,18 +64,19 @@ func (b *idleBed) scrub() uint64 {
 func TestIdleDamageOutlastsChecksums(t *testing.T) {
 	b := newIdleBed(t)
 	dropChecksums := func() { b.must(os.Remove(b.path + filedisk.IntentsSuffix)) }
+	stays := func() bool { first := b.scrub(); return first == 1 && b.scrub() == 1 }
 	b.scrub()
 	if b.change(9); b.scrub() != 1 {
 		t.Fatal("the only copy has got no checksums")
 	}
-	if dropChecksums(); b.scrub() != 1 || b.scrub() != 1 {
+	if dropChecksums(); !stays() {
 		t.Error("the damage was sealed")
 	}
 	s, _ := recordstest.WithCopies(map[string][]registry.Claim{"a": recordstest.Claims(5, "P"), "b": recordstest.Claims(5, "P")})
 	clear(s.Alive)
 	b.records.SetNewest(s)
 	b.change(8)
-	if dropChecksums(); b.scrub() != 1 || b.scrub() != 1 {
+	if dropChecksums(); !stays() {
 		t.Error("the finding has ended while the other copy is down")
 	}
 }
