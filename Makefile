@@ -82,8 +82,8 @@ RETRIES = grep -so 'RETRY: [^\]*' $(RESULTS)/e2e.json | awk '{ print } END { pri
 test: export TANDEM_TIER = short
 test-all test-data test-share: export TANDEM_TIER = long
 SHORT = $(filter short,$(or $(TANDEM_TIER),short))
-test: ## vet, lint, the tests of all packages and the shorter end-to-end tests; it ends with a list of what was skipped or retried
-test-all: ## the same with the race detector, emulated ARM64, more seeds and the longer end-to-end tests
+test: ## vet, the tests of all packages and the shorter end-to-end tests; it ends with a list of what was skipped or retried
+test-all: ## the same with lint, the race detector, emulated ARM64, more seeds and the longer end-to-end tests
 test test-all: tools build $(GOTESTSUM)
 	@rm -rf $(RESULTS); $(MAKE) --no-print-directory -j2 test-waiting test-computing; status=$$?; \
 		$(GOTESTSUM) --format none --hide-summary failed,errors --raw-command -- sh -c 'cat $(RESULTS)/*.json' | grep -v '^$$'; \
@@ -113,8 +113,11 @@ build vet lint race unit-concurrent unit-plain arm64 provider-check: export GOGC
 test-waiting:
 	MAKEFLAGS= $(MAKE) $(if $(SHORT),unit-concurrent,race) e2e
 
+# Building and running the linter and the check of the licences takes longer than any package's tests, and says nothing about the machine.
+SOURCE_CHECKS = $(if $(or $(TANDEM_CI),$(if $(SHORT),,long)),lint licences)
 test-computing:
-	MAKEFLAGS= nice $(MAKE) vet unit-plain $(if $(SHORT),,arm64) lint provider-check licences
+	MAKEFLAGS= nice $(MAKE) vet unit-plain $(if $(SHORT),,arm64) provider-check $(SOURCE_CHECKS)
+	@$(if $(SOURCE_CHECKS),true,$(call NOT_DONE,make lint and make licences. Both are part of .ci/run and of make test-all))
 	@$(if $(SHORT),$(call NOT_DONE,make race and make arm64. The first is part of make test-data and both are part of make test-all))
 
 quick: build ## a first verdict: vet, one real failover, and the tests of what has changed since BASE, of its importers and of the simulations
