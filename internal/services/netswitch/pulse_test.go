@@ -20,7 +20,11 @@ func TestPulses(t *testing.T) {
 	}
 	ended := make(chan error)
 	go func() { ended <- s.Serve(t.Context(), l) }()
-	t.Cleanup(func() { <-ended })
+	t.Cleanup(func() {
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
 
 	a, b, began := [pulseSize]byte{1}, [pulseSize]byte{2}, time.Now()
 	if _, err := ExchangePulses(t.Context(), l.Addr().String(), a, b); err == nil {
