@@ -59,6 +59,26 @@ func Probe(ctx context.Context, url string, exports []string) (c Condition, err 
 	return c, nil
 }
 
+// IsReadOnly reports whether nobody can write to an export. It does not open the export, because a store makes a connection
+// read-only also while a VM writes to the disk.
+func IsReadOnly(ctx context.Context, url string) (bool, error) {
+	t, err := parseURL(url)
+	if err != nil {
+		return false, err
+	}
+	s, err := reach(ctx, t, func(s *session) error {
+		if s.old {
+			return errors.ErrUnsupported
+		}
+		return s.ask(wire.OptInfo, t.export)
+	})
+	if err != nil {
+		return false, err
+	}
+	s.raw.Close()
+	return s.flags&wire.FlagReadOnly != 0, nil
+}
+
 // space asks a store how full it is.
 func (s *session) space() (space wire.Space, err error) {
 	if _, err := s.nc.Write(wire.AppendOption(nil, wire.OptSpace, nil)); err != nil {

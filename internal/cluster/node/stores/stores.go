@@ -72,12 +72,8 @@ func ReadOnlyDisk(ctx context.Context, disk string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
-	d, err := nbd.Dial(ctx, disk, 0, func() {})
-	if err != nil {
-		return false
-	}
-	defer d.Close()
-	return d.ReadOnly()
+	is, err := nbd.IsReadOnly(ctx, disk)
+	return err == nil && is
 }
 
 // storeTime is how long a store may take to describe a disk.
