@@ -83,6 +83,16 @@ func TestDamageIsNamed(t *testing.T) {
 	d.warns("web", condition.DataDamaged, 1)
 }
 
+// Damage that a clone runs into reaches the status, without a verification that anybody has asked for.
+func TestCloneFindsDamage(t *testing.T) {
+	t.Parallel()
+	d := newDisksTest(t)
+	d.replicatedVM("db", "then")
+	d.rot(diskFile(d.state, "db", string(d.filled("db").Spec.Disks[0])))
+	d.must(d.Clone(t.Context(), "db", client.CloneRequest{Name: "copy"}))
+	d.warns("db", condition.DataDamaged, 1)
+}
+
 // A snapshot does not seal the damage of a store's disk, and the restore of an earlier one ends it.
 func TestRestoreOverDamage(t *testing.T) {
 	t.Parallel()

@@ -26,6 +26,8 @@ type plain struct {
 	size uint64
 	lock io.Closer // nil for none
 	sums filedisk.Checker
+
+	damaged func() // is told of a read that fails; may be nil
 }
 
 func (p plain) Size() uint64 { return p.size }
@@ -40,10 +42,14 @@ func (p plain) Close() error {
 }
 
 func (p plain) ReadAt(b []byte, off uint64) error {
-	if _, err := p.f.ReadAt(b, int64(off)); err != nil {
-		return err
+	_, err := p.f.ReadAt(b, int64(off))
+	if err == nil {
+		err = p.sums.Check(b, off)
 	}
-	return p.sums.Check(b, off)
+	if err != nil && p.damaged != nil {
+		p.damaged()
+	}
+	return err
 }
 
 // NextData implements sparseSource.
@@ -62,7 +68,10 @@ func OpenDisk(path string, slot event.DeviceID) (Source, error) {
 }
 
 // OpenImage opens the disk of an image, which no guest may write to meanwhile.
-func OpenImage(path string) (Source, error) {
+func OpenImage(path string) (Source, error) { return OpenIdle(path, nil) }
+
+// OpenIdle is OpenImage for a VM's disk that no copy uses. It calls damaged for each read that fails.
+func OpenIdle(path string, damaged func()) (Source, error) {
 	lock, err := filedisk.OpenFile(path, filedisk.Options{ReadOnly: true, Raw: true})
 	if err != nil {
 		return nil, err
@@ -70,8 +79,11 @@ func OpenImage(path string) (Source, error) {
 	from, err := openPlain(path, lock)
 	if err != nil {
 		lock.Close()
+		return nil, err
 	}
-	return from, err
+	p := from.(plain)
+	p.damaged = damaged
+	return p, nil
 }
 
 // openPlain opens what a process with fewer rights than ours may have written.
@@ -85,7 +97,7 @@ func openPlain(path string, lock io.Closer) (Source, error) {
 		f.Close()
 		return nil, err
 	}
-	return plain{f, uint64(st.Size()), lock, filedisk.NewChecker(f, uint64(st.Size()))}, nil
+	return plain{f, uint64(st.Size()), lock, filedisk.NewChecker(f, uint64(st.Size())), nil}, nil
 }
 
 const (

@@ -223,7 +223,7 @@ func (fl *Filler) source(ctx context.Context, s *registry.Snapshot, f Filling, s
 		if !fl.storage.diskFiles(v.Name).Current(s.Claims[v.Name], specs.ReplicatedDisks(v.Spec)) {
 			return nil, fmt.Errorf("the copy on %s is not current", fl.records.Self())
 		}
-		return snapshot.OpenImage(fl.local.DiskDir(v.Name).Resolve(disk.Address()))
+		return fl.storage.openSource(v.Name, disk.Address())
 	}
 	if device, is := site.Device(disk.Address()); is {
 		return filedisk.OpenFile(device, filedisk.Options{ReadOnly: true, Direct: true, Shared: true})

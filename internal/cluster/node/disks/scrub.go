@@ -43,7 +43,7 @@ func (sg *Storage) Scrub(ctx context.Context, c *etcd.Client, s *registry.Snapsh
 	}
 	sg.scrubbed.keepOnly(items)
 	for _, suspect := range sg.transfer.TakeSuspects() {
-		sg.scrubbed.change(item{client.SnapshotData, suspect.VM, suspect.Name}, func(r *scrubbed) { r.Seen, r.Ended, r.Failed = time.Time{}, time.Time{}, time.Time{} })
+		sg.suspect(item{client.SnapshotData, suspect.VM, suspect.Name})
 	}
 	for _, it := range items {
 		v, _ := s.VM(it.VM)
@@ -61,6 +61,17 @@ func (sg *Storage) Scrub(ctx context.Context, c *etcd.Client, s *registry.Snapsh
 		}
 	}
 	return sg.scrubbed.save()
+}
+
+// suspect makes an item due, because somebody has failed to read it.
+func (sg *Storage) suspect(it item) {
+	sg.scrubbed.change(it, func(r *scrubbed) { r.Seen, r.Ended, r.Failed = time.Time{}, time.Time{}, time.Time{} })
+}
+
+// openSource opens a disk that no copy uses. If a read fails, the disk is verified at once, which repairs or reports the damage.
+func (sg *Storage) openSource(vm, disk string) (snapshot.Source, error) {
+	it := item{client.DiskData, vm, disk}
+	return snapshot.OpenIdle(sg.pathOf(it), func() { sg.suspect(it) })
 }
 
 // items lists what this host verifies, in order.
