@@ -4,6 +4,7 @@ package process
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -32,13 +33,12 @@ type ending struct {
 func beginEnding(ctx context.Context, console *term.Terminal, wake func()) (context.Context, *ending) {
 	powered, cut := context.WithCancel(context.WithoutCancel(ctx))
 	e := &ending{console: console, now: cut}
+	pipes := make(chan os.Signal, 1)
+	signal.Notify(pipes, syscall.SIGPIPE) // Ctrl-C also ends the program that reads our output, and that must not cut the power
 	go func() {
 		defer cut()
-		select {
-		case <-powered.Done():
+		if !e.awaitRequest(ctx, powered, pipes) {
 			return
-		case <-ctx.Done():
-		case <-console.Quit():
 		}
 		e.wanted.Store(true)
 		wake()
@@ -52,6 +52,24 @@ func beginEnding(ctx context.Context, console *term.Terminal, wake func()) (cont
 		}
 	}()
 	return powered, e
+}
+
+// awaitRequest returns false if the VM ends by itself. The loss of the console's reader counts as a request.
+func (e *ending) awaitRequest(ctx, powered context.Context, pipes <-chan os.Signal) bool {
+	for {
+		select {
+		case <-powered.Done():
+			return false
+		case <-ctx.Done():
+			return true
+		case <-e.console.Quit():
+			return true
+		case <-pipes: // any closed socket sends it too
+			if time.Sleep(sameSignal); errors.Is(e.console.Err(), syscall.EPIPE) {
+				return true
+			}
+		}
+	}
 }
 
 // sameSignal is the time in which signals count as one. timeout(1) sends its signal both to the process and to its group.

@@ -153,6 +153,13 @@ func TestTerminal(t *testing.T) {
 	p.expect(lab.Ready)
 	p.types("poweroff\r")
 	p.leaves(0)
+
+	// The reader of the output ends, as tee does at Ctrl-C. The guest is shut down all the same.
+	const pipeline = `{ while echo; do sleep 1; done | "$0" run "$1"; echo "status $?" >&2; } | grep -q "$2"`
+	piped := exec.Command("sh", "-c", pipeline, lab.Binary(t), img, lab.Ready)
+	if said, _ := piped.CombinedOutput(); !strings.Contains(string(said), "is shutting down") || strings.Contains(string(said), "status 141") {
+		t.Errorf("without a reader: %s", said)
+	}
 }
 
 // The terminal can belong to the virtio console, too.
