@@ -282,6 +282,9 @@ type TokenRequest struct {
 	Scope
 }
 
+// DefaultTokenLife is long enough for the status to warn before it ends.
+const DefaultTokenLife = 90 * 24 * time.Hour
+
 // MadeToken is a token that was made; its text is told this once.
 type MadeToken struct {
 	Token

@@ -11,6 +11,8 @@ import (
 // Consequences say what a request destroys. Such a request is refused until it is confirmed.
 type Consequences struct {
 	Lost []string `json:"lost"` // each is a sentence without its full stop; if there is none, the request needs no confirmation
+
+	Release Release `json:"release,omitempty"` // of the daemon, which names only the losses that its release knows of; absent before 0.12
 }
 
 // DryRunPath follows /v1 in the path of a request that is only checked, and answered with its Consequences. It is not a

@@ -162,8 +162,8 @@ func clusterJoin() *cobra.Command {
 // joinToken returns the token that was given, or asks for it.
 func joinToken(c *cobra.Command, given string) (string, error) {
 	token, err := secretOf(c, given, "Join token")
-	if err == nil && token == "" {
-		err = usageError{errors.New("the join token is missing: run tandem cluster token on a host of the cluster, and give its output on standard input")}
+	if c.Context().Err() == nil && (err != nil || token == "") {
+		err = usageError{errors.New("the join token is missing: run tandem cluster token on a host of the cluster, and give its one line on standard input")}
 	}
 	return strings.TrimSpace(token), err
 }

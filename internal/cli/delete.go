@@ -22,7 +22,7 @@ const deletionTime = time.Minute
 
 func deleteCommand() *cobra.Command {
 	var withDisks, leave bool
-	var loss gate
+	loss := gate{since: guardsGuests}
 	c := asking("delete NAME", "Stop and delete a VM; its disks are kept unless --delete-disks is given", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			daemon, name := a.client(), list[0]

@@ -19,6 +19,8 @@ import (
 type gate struct {
 	yes       bool
 	otherwise string // what the user can do instead of accepting the loss; may be empty
+
+	since client.Release // the first release whose daemon names this loss
 }
 
 func (g *gate) add(c *cobra.Command, help string) { c.Flags().BoolVar(&g.yes, "yes", false, help) }
@@ -26,9 +28,9 @@ func (g *gate) add(c *cobra.Command, help string) { c.Flags().BoolVar(&g.yes, "y
 // pass asks the daemon what a request would destroy, and returns that request in the form that the user has agreed to.
 func (g *gate) pass(ctx context.Context, c *cobra.Command, request func(context.Context) error) (func(context.Context) error, error) {
 	if !g.yes {
-		found, err := client.DryRun(ctx, request)
+		found, err := g.dryRun(ctx, request)
 		if errors.Is(err, client.ErrOlder) {
-			found.Lost, err = []string{"data may be lost, and the daemon on this host is too old to say which"}, nil
+			found.Lost, err = []string{unknownLoss}, nil
 		}
 		if err != nil || len(found.Lost) == 0 {
 			return request, err // the daemon still refuses it if there is a loss by then
@@ -38,6 +40,16 @@ func (g *gate) pass(ctx context.Context, c *cobra.Command, request func(context.
 		}
 	}
 	return func(ctx context.Context) error { return request(client.Confirmed(ctx)) }, nil
+}
+
+const unknownLoss = "data may be lost, and the daemon on this host is too old to say which until it is restarted"
+
+func (g *gate) dryRun(ctx context.Context, request func(context.Context) error) (client.Consequences, error) {
+	found, err := client.DryRun(ctx, request)
+	if err == nil && found.Release < g.since {
+		err = client.ErrOlder
+	}
+	return found, err
 }
 
 // do is pass, and makes the request.

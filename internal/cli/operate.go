@@ -300,6 +300,9 @@ func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *client.Client, 
 				describeVM(w, v)
 			})
 		}
+		if v.Off() {
+			return fmt.Errorf("%s was powered off during the test: tandem events %[1]s shows why", v.Name)
+		}
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("%s is %s (%s) after %v, in epoch %d (%d before the test): tandem events %s shows why", v.Name, v.Status, v.Detail,

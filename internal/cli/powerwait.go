@@ -46,8 +46,9 @@ func awaitRunning(ctx context.Context, w io.Writer, daemon *client.Client, vm st
 func awaitAllRunning(ctx context.Context, w io.Writer, daemon *client.Client, vms []client.VMInfo) error {
 	slices.SortStableFunc(vms, func(a, b client.VMInfo) int { return cmp.Compare(a.Spec.StartOrder, b.Spec.StartOrder) })
 	for _, v := range vms {
-		o := order{goal: v.Name + " to start", patience: stuckTime, look: func(ctx context.Context) (orderState, error) { return lookAtStart(ctx, daemon, v) }}
-		if v.Spec.StartOrder > vms[0].Spec.StartOrder {
+		isLater := v.Spec.StartOrder > vms[0].Spec.StartOrder
+		o := order{goal: v.Name + " to start", patience: stuckTime, look: func(ctx context.Context) (orderState, error) { return lookAtStart(ctx, daemon, v, isLater) }}
+		if isLater {
 			o.patience += power.GroupTime
 		}
 		starting, cancel := context.WithTimeout(ctx, startTime)
@@ -59,10 +60,13 @@ func awaitAllRunning(ctx context.Context, w io.Writer, daemon *client.Client, vm
 	return nil
 }
 
-func lookAtStart(ctx context.Context, daemon *client.Client, before client.VMInfo) (orderState, error) {
+func lookAtStart(ctx context.Context, daemon *client.Client, before client.VMInfo, isLater bool) (orderState, error) {
 	v, err := daemon.VM(ctx, before.Name)
 	if err == nil && hasStarted(v, before.Epoch) {
 		return orderState{done: isUp(ctx, daemon, v.Primary.Node), why: "its host " + v.Primary.Node + " does not answer."}, nil
+	}
+	if err == nil && isLater && v.Power && v.Off() && v.Asked == before.Asked {
+		return orderState{why: fmt.Sprintf("the guests with an earlier start order have %v to answer first.", power.GroupTime)}, nil
 	}
 	return orderState{underWay: v.Conditions.Has(condition.CopyStarting) && v.Failures == 0, why: whyNotRunning(v)}, err
 }

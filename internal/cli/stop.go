@@ -13,9 +13,12 @@ import (
 	"tandem/client"
 )
 
+// guardsGuests is the first release whose daemon guards a guest's unflushed files and a VM's definition.
+const guardsGuests = 12
+
 func stopCommand() *cobra.Command {
 	var leave bool
-	var guest guestStop
+	guest := guestStop{gate: gate{since: guardsGuests}}
 	c := asking("stop NAME", "Shut a VM's guest down, and power the VM off", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			daemon, name := a.client(), list[0]
@@ -23,7 +26,7 @@ func stopCommand() *cobra.Command {
 			err := guest.stop(ctx, c, guestSwitches{
 				shutDown: func() error { return daemon.Command(ctx, name, "shutdown") },
 				cutPower: func() error { return powerOff(client.Confirmed(ctx)) },
-				powerOff: func() error { return unlessLossy(ctx, powerOff) },
+				powerOff: func() error { return guest.unlessLossy(ctx, c, powerOff) },
 			})
 			if err != nil || leave {
 				return err
@@ -40,8 +43,11 @@ func stopCommand() *cobra.Command {
 }
 
 // unlessLossy makes a request only if it destroys nothing. A dry run comes first, so that the audit trail gets no refusal.
-func unlessLossy(ctx context.Context, request func(context.Context) error) error {
-	found, err := client.DryRun(ctx, request)
+func (g *gate) unlessLossy(ctx context.Context, c *cobra.Command, request func(context.Context) error) error {
+	found, err := g.dryRun(ctx, request)
+	if errors.Is(err, client.ErrOlder) {
+		err = g.accept(ctx, c, unknownLoss)
+	}
 	if err != nil {
 		return err
 	}

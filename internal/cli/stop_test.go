@@ -4,7 +4,13 @@ package cli
 
 import (
 	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,5 +61,33 @@ func TestStopLosesNoFiles(t *testing.T) {
 		if got := strings.Join(did, " "); got != c.want || (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
 			t.Errorf("%s: it did %q, and ended with %v", name, got, err)
 		}
+	}
+}
+
+// A daemon of a release that does not know a loss names none, so its silence is no proof.
+func TestOlderDaemonProvesNoSafety(t *testing.T) {
+	for answer, refused := range map[string]bool{`{"lost":[]}`: true, `{"lost":[],"release":12}`: false} {
+		run := t.TempDir()
+		l, err := net.Listen("unix", filepath.Join(run, client.Socket))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var changes atomic.Int32
+		daemon := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodGet && !strings.Contains(r.URL.Path, client.DryRunPath) {
+				changes.Add(1)
+			}
+			fmt.Fprint(w, answer)
+		})}}
+		daemon.Start()
+		for _, c := range []*cobra.Command{stopCommand(), deleteCommand()} {
+			c.SetArgs([]string{"db", "--no-wait", "--run", run})
+			c.SetIn(strings.NewReader(""))
+			c.SilenceErrors, c.SilenceUsage = true, true
+			if err := c.Execute(); isUsage(err) != refused || (changes.Swap(0) == 0) != refused {
+				t.Errorf("%s, after the answer %s: %v", c.Name(), answer, err)
+			}
+		}
+		daemon.Close()
 	}
 }

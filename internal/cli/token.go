@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -91,7 +92,9 @@ func tokenCreate() *cobra.Command {
 			if err := q.Check(); err != nil {
 				return usageError{err}
 			}
-			q.Seconds = int64(expires / time.Second)
+			if !q.Lasting {
+				q.Seconds = int64(cmp.Or(expires, client.DefaultTokenLife) / time.Second)
+			}
 			t, err := a.client().CreateToken(ctx, q)
 			if err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 )
 
 // consent is what the sender of a request has said about its losses.
@@ -28,7 +29,7 @@ type consentKey struct{}
 func Gate(ctx context.Context, lost ...string) error {
 	switch said, _ := ctx.Value(consentKey{}).(consent); {
 	case said == onlyAsks:
-		return DoneError{Answer: client.Consequences{Lost: append([]string{}, lost...)}}
+		return DoneError{Answer: client.Consequences{Lost: append([]string{}, lost...), Release: client.Release(release.Current)}}
 	case said == notGiven && len(lost) > 0:
 		return client.AskForConfirmation("%s", strings.Join(lost, "; "))
 	}

@@ -135,9 +135,6 @@ func (gt *Gate) Tokens(ctx context.Context) ([]client.Token, error) {
 	return list, nil
 }
 
-// defaultTokenLife is long enough for the status to warn before it ends.
-const defaultTokenLife = 90 * 24 * time.Hour
-
 // CreateToken creates an API token.
 func (gt *Gate) CreateToken(ctx context.Context, q client.TokenRequest) (client.MadeToken, error) {
 	name, life := cmp.Or(q.Name, q.Role.String()), time.Duration(q.Seconds)*time.Second
@@ -153,7 +150,7 @@ func (gt *Gate) CreateToken(ctx context.Context, q client.TokenRequest) (client.
 	case q.Lasting && life > 0:
 		return client.MadeToken{}, api.Refuse("give either expires_in_seconds or never_expires")
 	case !q.Lasting && life == 0:
-		life = defaultTokenLife
+		life = client.DefaultTokenLife
 	}
 	if err := q.Check(); err != nil {
 		return client.MadeToken{}, api.Fail(http.StatusBadRequest, err)

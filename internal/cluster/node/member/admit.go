@@ -101,7 +101,7 @@ func (ad *Admitter) ServeJoins(ctx context.Context, addr string, serveMachines f
 	ad.servePeers(connected)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if _, err := ad.records.Connected(); err != nil {
-			api.Tell(w, errors.New("this host's daemon is not connected to etcd: try again in a moment"))
+			api.Tell(w, fmt.Errorf("the daemon on %s is not connected to etcd: tandem status says why", ad.records.Self()))
 			return
 		}
 		connected.ServeHTTP(w, r)
