@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/net/dns/dnsmessage"
@@ -16,6 +17,9 @@ const ResolvConf = "/etc/resolv.conf"
 
 // nameTime is how long an answer may be cached, in seconds.
 const nameTime = 60
+
+// ednsSize is the largest datagram that the name server asks for: one that no network has to fragment.
+const ednsSize = 1232
 
 // Directory is what a name server knows. Its fields are as in Config, but a name may have several addresses of both IP versions.
 type Directory struct {
@@ -78,6 +82,7 @@ func NameServers(file string) (list []string) {
 type query struct {
 	header dnsmessage.Header
 	dnsmessage.Question
+	edns bool // it has an OPT record
 }
 
 func parseQuery(message []byte) (q query, ok bool) {
@@ -87,7 +92,15 @@ func parseQuery(message []byte) (q query, ok bool) {
 		return q, false
 	}
 	question, err := p.Question()
-	return query{h, question}, err == nil
+	if err != nil {
+		return q, false
+	}
+	q = query{header: h, Question: question}
+	if p.SkipAllQuestions() == nil && p.SkipAllAnswers() == nil && p.SkipAllAuthorities() == nil {
+		records, _ := p.AllAdditionals() // a damaged section counts as none
+		q.edns = slices.ContainsFunc(records, func(r dnsmessage.Resource) bool { return r.Header.Type == dnsmessage.TypeOPT })
+	}
+	return q, true
 }
 
 // reply builds a reply with those of some addresses that have the type which was asked for. It is nil if the name can't be encoded.
@@ -105,6 +118,11 @@ func (q query) reply(code dnsmessage.RCode, addresses ...netip.Addr) []byte {
 			continue
 		}
 		m.Answers = append(m.Answers, record)
+	}
+	if q.edns { // RFC 6891 §6.1.1; without one, systemd-resolved stops using EDNS with this server
+		opt := dnsmessage.Resource{Body: &dnsmessage.OPTResource{}}
+		_ = opt.Header.SetEDNS0(ednsSize, dnsmessage.RCodeSuccess, false) // it never fails
+		m.Additionals = append(m.Additionals, opt)
 	}
 	packed, err := m.Pack()
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
@@ -19,7 +21,8 @@ import (
 
 const (
 	dnsPort     = 53
-	dnsTimeout  = 3 * time.Second // for one resolver
+	dnsTimeout  = 5 * time.Second // for one resolver, as in resolv.conf(5)
+	dnsPatience = 3 * time.Second // until the next one is asked too, whose answer must still reach a guest that waits 5 s
 	dnsIdle     = 10 * time.Second
 	maxDNS      = 256 // questions and TCP connections at a time
 	maxUDPReply = 65535
@@ -144,13 +147,46 @@ func (g *gateway) resolve(network string, question []byte) []byte {
 	if reply, ok := d.answer(q); ok {
 		return reply
 	}
-	for _, r := range d.resolvers() {
-		if reply, err := g.ask(network, r, question); err == nil {
-			return reply
-		}
+	if reply := g.askInTurn(network, d.resolvers(), question); reply != nil {
+		return reply
 	}
 	return q.reply(dnsmessage.RCodeServerFailure)
 }
+
+// askInTurn returns the first answer of some resolvers. If all fail, it returns the last failure that one has replied, or nil.
+func (g *gateway) askInTurn(network string, resolvers []string, question []byte) (failure []byte) {
+	ctx, cancel := context.WithCancel(g.ctx)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	defer cancel()
+	replies := make(chan []byte, len(resolvers))
+	for asked, heard := 0, 0; heard < len(resolvers); {
+		if asked < len(resolvers) {
+			resolver := resolvers[asked]
+			asked++
+			asking.Go(func() {
+				reply, _ := askResolver(ctx, network, resolver, question) // it is nil after an error
+				replies <- reply
+			})
+		}
+		select {
+		case <-time.After(dnsPatience):
+		case reply := <-replies:
+			heard++
+			switch h, err := new(dnsmessage.Parser).Start(reply); {
+			case err != nil:
+			case slices.Contains(resolverFailures, h.RCode):
+				failure = reply
+			default:
+				return reply
+			}
+		}
+	}
+	return failure
+}
+
+// resolverFailures say something about the resolver, and nothing about the name. After these, glibc asks the next one too.
+var resolverFailures = []dnsmessage.RCode{dnsmessage.RCodeServerFailure, dnsmessage.RCodeNotImplemented, dnsmessage.RCodeRefused}
 
 func (g *gateway) directory() Directory {
 	if g.outlet != nil {
@@ -159,9 +195,9 @@ func (g *gateway) directory() Directory {
 	return Directory{g.cfg.Names, g.cfg.Resolvers}
 }
 
-// ask puts a question to one resolver.
-func (g *gateway) ask(network, resolver string, question []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(g.ctx, dnsTimeout)
+// askResolver puts a question to one resolver.
+func askResolver(ctx context.Context, network, resolver string, question []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()
 	var d net.Dialer
 	c, err := d.DialContext(ctx, network, resolver)
@@ -174,7 +210,11 @@ func (g *gateway) ask(network, resolver string, question []byte) ([]byte, error)
 		if err := writeDNS(c, question); err != nil {
 			return nil, err
 		}
-		return readDNS(c)
+		reply, err := readDNS(c)
+		if err != nil {
+			return nil, err
+		}
+		return reply, nil
 	}
 	if _, err := c.Write(question); err != nil {
 		return nil, err

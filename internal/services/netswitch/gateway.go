@@ -128,6 +128,9 @@ func (g *gateway) setUp() error {
 		// Without RACK: its tail loss probe replaces the RTO by 200 ms, the longest
 		// that a peer may delay an acknowledgement.
 		{"loss recovery", option(s, tcpip.TCPRecovery(0))},
+		// The stack reopens a connection in TIME-WAIT only for a listener, and the NAT has none. The guest's next connection from that
+		// port would hang. No network lies between the two that could bring an old segment late.
+		{"TIME-WAIT", option(s, tcpip.TCPTimeWaitTimeoutOption(0))},
 		{"no delay", option(s, tcpip.TCPDelayEnabled(false))},
 		{"SACK", option(s, tcpip.TCPSACKEnabled(true))},
 		{"receive buffer", receiveWindow(s)[0]},
