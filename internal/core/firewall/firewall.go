@@ -3,6 +3,7 @@
 // Package firewall decides which frames reach a guest. It admits what a rule names, and the answers to what the guest has sent.
 //
 // Only the connections that the guest opens are tracked. The others pass by their rule, so no number of clients fills a table.
+// The guest's TCP connections are tracked whatever the rules say, and without rules too, so that no later rule cuts them.
 // The primary's firewall decides, and reports each change of its state. A backup's firewall only applies those changes.
 package firewall
 
@@ -30,19 +31,15 @@ func (f *Firewall) Rules() []Rule { return f.rules }
 // Connections returns how many connections are tracked.
 func (f *Firewall) Connections() int { return len(f.table.flows) }
 
-// SetRules replaces the rules. The guest's own connections stay, unless no rule is left.
-func (f *Firewall) SetRules(rules []Rule) {
-	if f.rules, f.newRules = rules, true; len(rules) == 0 {
-		f.table = table{}
-	}
-}
+// SetRules replaces the rules. The guest's own connections stay.
+func (f *Firewall) SetRules(rules []Rule) { f.rules, f.newRules = rules, true }
 
 // Resume makes a backup's firewall the one that decides. It has seen no packets, so all connections count as used now.
 func (f *Firewall) Resume(now ft.Time) { f.table.resumed = now }
 
 // Admits reports whether a frame may reach the guest's card, and counts it otherwise.
 func (f *Firewall) Admits(card event.DeviceID, frame []byte, now ft.Time, dropped *drops.Counter) bool {
-	if len(f.rules) == 0 {
+	if len(f.rules) == 0 && f.Connections() == 0 {
 		return true
 	}
 	p := parse(frame)
@@ -51,7 +48,7 @@ func (f *Firewall) Admits(card event.DeviceID, frame []byte, now ft.Time, droppe
 	case upkeep, laterFragment: // the guest discards the fragments of a packet whose first one is missing
 		return true
 	case ordinary, echoRequest, echoReply:
-		if f.allows(p) || f.answers(card, p, now) {
+		if f.answers(card, p, now) || f.allows(p) {
 			return true
 		}
 	case failure:
@@ -63,12 +60,15 @@ func (f *Firewall) Admits(card event.DeviceID, frame []byte, now ft.Time, droppe
 	case malformed:
 		reason = drops.Malformed
 	}
+	if len(f.rules) == 0 {
+		return true
+	}
 	dropped.Count(reason, p.Packet)
 	return false
 }
 
 func (f *Firewall) allows(p packet) bool {
-	return slices.ContainsFunc(f.rules, func(r Rule) bool { return r.matches(p) })
+	return len(f.rules) == 0 || slices.ContainsFunc(f.rules, func(r Rule) bool { return r.matches(p) })
 }
 
 // answers reports whether a packet belongs to a connection that the guest has opened.
@@ -77,25 +77,24 @@ func (f *Firewall) answers(card event.DeviceID, p packet, now ft.Time) bool {
 	if e == nil || p.kind == echoRequest || p.flags&(syn|ack) == syn {
 		return false
 	}
-	next := e.state
-	switch {
-	case p.flags&(fin|rst) != 0:
-		next = closing
-	case e.state != unanswered:
-	case p.Protocol == tcp:
-		next = open
-	default:
-		next = answered
-	}
-	f.table.move(e, next, now)
+	e.ended |= endedBy(p, byPeer)
+	f.table.move(e, e.stateAfterAnswer(), now)
 	return true
+}
+
+// endedBy returns which directions of a connection a packet from one side ends.
+func endedBy(p packet, sender sides) sides {
+	switch {
+	case p.flags&rst != 0:
+		return byBoth
+	case p.flags&fin != 0:
+		return sender
+	}
+	return 0
 }
 
 // Sent notes a frame that the guest sends. It must be called before the frame leaves.
 func (f *Firewall) Sent(card event.DeviceID, frame []byte, now ft.Time) {
-	if len(f.rules) == 0 {
-		return
-	}
 	p := parse(frame)
 	if p.kind != ordinary && p.kind != echoRequest {
 		return
@@ -108,18 +107,21 @@ func (f *Firewall) Sent(card event.DeviceID, frame []byte, now ft.Time) {
 			f.table.add(id, now)
 		}
 	case p.flags&(fin|rst) != 0:
-		f.table.move(e, closing, now)
-	case e.state == closing && p.flags&syn != 0:
-		f.table.move(e, unanswered, now)
-	case e.state == closing && p.hasData: // the peer has closed only its half, or somebody has forged a reset
+		e.ended |= endedBy(p, byGuest)
+		f.table.move(e, e.stateAfterAnswer(), now)
+	case p.flags&(syn|ack) == syn:
+		e.ended = 0
+		f.table.move(e, brief, now)
+	case e.ended == byBoth && p.hasData: // somebody has forged a reset
+		e.ended = 0
 		f.table.move(e, open, now)
 	default:
 		f.table.move(e, e.state, now)
 	}
 }
 
-// opens reports whether a packet without a tracked connection starts one. A TCP connection that is older than the first rule is
-// taken up if the guest seems to be its client.
+// opens reports whether a packet without a tracked connection starts one. A TCP connection that is older than the table, as after a
+// snapshot was resumed, is taken up if the guest seems to be its client.
 func opens(p packet) bool {
 	return p.Protocol != tcp || p.flags&(syn|ack) == syn || p.flags&(syn|rst) == 0 && p.From.Port() >= firstClientPort
 }

@@ -187,6 +187,10 @@ func TestAnswers(t *testing.T) {
 		b.gets("TCP after that", answer, true)
 		b.sends(v.out(tcp, ports(40000, 25, fin|ack, "")))
 		b.now += 3600 * ft.Second
+		b.gets("TCP after the guest has closed its half", answer, true)
+		b.gets("the peer's close", v.in(tcp, ports(25, 40000, fin|ack, "")), true)
+		b.sends(v.out(tcp, ports(40000, 25, ack, "")))
+		b.now += 3600 * ft.Second
 		b.gets("TCP after its end", answer, false)
 		if b.Connections()+b.backup.Connections() != 0 {
 			t.Errorf("%d and %d connections are left", b.Connections(), b.backup.Connections())
@@ -204,6 +208,59 @@ func TestChangedRules(t *testing.T) {
 	b.failOver()
 	b.gets("the guest's connection", v4.in(tcp, ports(25, 40000, ack, "x")), true)
 	b.gets("the client's", v4.in(tcp, ports(50000, 22, ack, "x")), false)
+}
+
+// No rule cuts a connection that the guest has opened: from any port, under any earlier rules, and however long it only listens.
+func TestRulesKeepOwnConnections(t *testing.T) {
+	for _, before := range [][]string{nil, {"all"}, {"tcp:800"}, {"tcp:22"}} {
+		for _, closes := range []byte{0, fin} {
+			b := newBench(t, before...)
+			b.sends(v4.out(tcp, ports(800, 2049, syn, "")))
+			b.gets("the handshake", v4.in(tcp, ports(2049, 800, syn|ack, "")), true)
+			b.sends(v4.out(tcp, ports(800, 2049, ack|closes, "request")))
+			b.allow()
+			b.share(b.Changes())
+			b.failOver()
+			b.now += 3600 * ft.Second
+			b.allow("tcp:443")
+			b.gets(fmt.Sprintf("the answer after the rules %q and the flags %d", before, closes), v4.in(tcp, ports(2049, 800, ack, "answer")), true)
+		}
+	}
+}
+
+// Without rules, a guest's clients cost no entries, and all frames pass.
+func TestNoRules(t *testing.T) {
+	b := newBench(t)
+	b.sends(v4.out(tcp, ports(40000, 25, syn, "")))
+	b.sends(v4.out(tcp, ports(50000, 9, ack, "x")))
+	b.sends(v4.out(udp, ports(53, 9, 0, "")))
+	b.gets("another protocol", []byte{12: 0x88, 0xcc, 59: 0}, true)
+	b.gets("a damaged packet", []byte{12: 8, 59: 0}, true)
+	if b.Connections() != 1 || len(b.dropped.Totals()) > 0 {
+		t.Errorf("%d connections, and %v dropped", b.Connections(), b.dropped.Totals())
+	}
+}
+
+// Valid frames pass their rule, however rare they are.
+func TestRareFrames(t *testing.T) {
+	b, arp := newBench(t, "ip:47"), vswitch.ProbeARP(vswitch.MAC{2, 5: 1}, [4]byte{192, 0, 2, 50})
+	for _, tags := range [][]byte{{0x88, 0xa8, 0, 10}, {0x88, 0xa8, 0, 10, 0x81, 0, 0, 20}, {0x81, 0, 0, 10, 0x81, 0, 0, 20}} {
+		b.gets(fmt.Sprintf("ARP behind %x", tags), slices.Concat(arp[:12], tags, arp[12:]), true)
+	}
+	for _, v := range families {
+		b.gets("a GRE keepalive", v.in(47, make([]byte, 4)), true)
+		b.gets("as few bytes of TCP", v.in(tcp, make([]byte, 4)), false)
+	}
+}
+
+// A privileged rule tells a server's daemon from its other programs, and from the guests behind its NAT.
+func TestPrivilegedRule(t *testing.T) {
+	b := newBench(t, "tcp:6379,privileged,from="+v4.client)
+	b.share(b.Changes())
+	b.failOver()
+	b.gets("the daemon", v4.in(tcp, ports(1023, 6379, syn, "")), true)
+	b.gets("another program", v4.in(tcp, ports(1024, 6379, syn, "")), false)
+	b.gets("another machine", frame(v4.router, v4.guest, tcp, ports(1023, 6379, syn, "")), false)
 }
 
 // Floods in every state fill only their own queues, and the connections that were there go on.

@@ -5,6 +5,7 @@ package firewall
 import (
 	"encoding/binary"
 	"net/netip"
+	"slices"
 
 	"tandem/internal/core/drops"
 	"tandem/internal/core/vswitch"
@@ -73,7 +74,7 @@ func (p packet) reversed() packet {
 }
 
 func parse(frame []byte) packet {
-	if _, isARP := vswitch.ParseARP(frame); isARP {
+	if vswitch.HasARP(frame) {
 		return packet{kind: upkeep}
 	}
 	b, isIP := vswitch.IPPacket(frame)
@@ -109,6 +110,9 @@ func parseIP(b []byte) (p packet) {
 	case offset == 1 && p.Protocol == tcp: // it could overwrite the flags (RFC 1858)
 	case offset > 0:
 		p.kind = laterFragment
+	case start > len(b):
+	case !slices.Contains([]byte{tcp, udp, icmp4, icmp6, igmp, hopByHop, routing, fragment, destinations}, p.Protocol):
+		p.kind = ordinary // nothing of its header is read, so it may have any length
 	case start+8 > len(b):
 	case p.Protocol == icmp4 && from.Is4(), p.Protocol == icmp6 && from.Is6():
 		p.readICMP(b[start:], onLink)

@@ -33,7 +33,15 @@ type Rule struct {
 	// Without both of these, a rule admits any sender.
 	From []netip.Prefix
 	VMs  []string // match nothing themselves: a daemon adds their addresses to From
+
+	// Privileged admits only packets from a port below FirstPublicPort, which no NAT of a guest and no ordinary program uses.
+	Privileged bool
 }
+
+// FirstPublicPort is the lowest port that Linux lets every program bind.
+const FirstPublicPort = 1024
+
+const privilegedOption = "privileged"
 
 // vmName has a letter, so that it is no mistyped address.
 var vmName = regexp.MustCompile(`^[0-9_.-]*[A-Za-z][A-Za-z0-9_.-]*$`)
@@ -50,7 +58,7 @@ func ParseRules(texts []string) (rules []Rule, _ error) {
 	return rules, nil
 }
 
-// parseRule reads SERVICE[:FIRST[-LAST]][,from=SENDER]...
+// parseRule reads SERVICE[:FIRST[-LAST]][,privileged][,from=SENDER]...
 func parseRule(text string) (r Rule, err error) {
 	fields := strings.Split(text, ",")
 	service, numbers, hasNumbers := strings.Cut(strings.TrimSpace(fields[0]), ":")
@@ -63,7 +71,9 @@ func parseRule(text string) (r Rule, err error) {
 		err = errors.New("begin with tcp:PORT, udp:PORT, icmp, ip:NUMBER or all")
 	}
 	for _, option := range fields[1:] {
-		if err == nil {
+		if option == privilegedOption {
+			r.Privileged = true
+		} else if err == nil {
 			err = r.readSender(strings.TrimSpace(option))
 		}
 	}
@@ -130,6 +140,9 @@ func (r Rule) String() string {
 	if r.Last > r.First {
 		parts[0] += "-" + strconv.Itoa(int(r.Last))
 	}
+	if r.Privileged {
+		parts[0] += "," + privilegedOption
+	}
 	parts = append(parts, r.VMs...)
 	for _, prefix := range r.From {
 		parts = append(parts, prefix.String())
@@ -163,5 +176,6 @@ func (r Rule) matches(p packet) bool {
 	case UDP:
 		named = p.Protocol == udp && within(p.To.Port())
 	}
+	named = named && (!r.Privileged || p.From.Port() < FirstPublicPort)
 	return named && (len(r.From)+len(r.VMs) == 0 || slices.ContainsFunc(r.From, func(n netip.Prefix) bool { return n.Contains(p.From.Addr()) }))
 }

@@ -37,30 +37,52 @@ func isDHCP(protocol byte, client, server netip.AddrPort) bool {
 type state uint8
 
 const (
-	unanswered state = iota
-	closing          // TCP
-	answered         // anything but TCP
-	open             // TCP
+	brief      state = iota // it has had no answer yet, or has ended
+	halfClosed              // TCP that one side has closed; the other may still send for any length of time
+	answered                // anything but TCP
+	open                    // TCP
 	gone
 )
 
-// limits has the size of each queue, and how long a connection may be idle in it. When the queue unanswered or closing is full, its oldest
-// connection makes room. When one of the others is full, further connections stay in unanswered.
+// limits has the size of each queue, and how long a connection may be idle in it. When the queue brief or halfClosed is full, its oldest
+// connection makes room. When one of the others is full, further connections stay in brief.
 var limits = [gone]struct {
 	size int
 	idle ft.Time
 }{
-	unanswered: {16384, 120 * ft.Second},
-	closing:    {16384, 120 * ft.Second},
+	brief:      {16384, 120 * ft.Second},
+	halfClosed: {16384, 5 * 24 * 3600 * ft.Second},
 	answered:   {16384, 300 * ft.Second},
 	open:       {65536, 5 * 24 * 3600 * ft.Second},
 }
 
+// sides is a set of the two ends of a connection.
+type sides uint8
+
+const (
+	byGuest sides = 1 << iota
+	byPeer
+	byBoth = byGuest | byPeer
+)
+
 type entry struct {
 	flow
 	state state
+	ended sides // A backup does not learn this, so it keeps a connection that was closing at the failover longer than it must.
 	used  ft.Time
 	place *list.Element
+}
+
+func (e *entry) stateAfterAnswer() state {
+	switch {
+	case e.protocol != tcp:
+		return answered
+	case e.ended == byBoth:
+		return brief
+	case e.ended != 0, e.state == halfClosed:
+		return halfClosed
+	}
+	return open
 }
 
 // table has the connections that the guest has opened.
@@ -90,7 +112,7 @@ func (t *table) isFull(s state) bool {
 	return t.queues[s] != nil && t.queues[s].Len() >= limits[s].size
 }
 
-func (t *table) add(id flow, now ft.Time) { t.enter(id, unanswered, now) }
+func (t *table) add(id flow, now ft.Time) { t.enter(id, brief, now) }
 
 // move notes that a connection was used, and now has a state.
 func (t *table) move(e *entry, to state, now ft.Time) {
@@ -118,12 +140,16 @@ func (t *table) set(id flow, s state, now ft.Time) {
 	if t.flows == nil {
 		t.flows, t.queues = map[flow]*entry{}, [gone]*list.List{list.New(), list.New(), list.New(), list.New()}
 	}
-	if e := t.flows[id]; e != nil {
+	e := t.flows[id]
+	if e == nil {
+		e = &entry{flow: id}
+	} else {
 		t.queues[e.state].Remove(e.place)
+	}
+	if s == gone {
 		delete(t.flows, id)
+		return
 	}
-	if s != gone {
-		e := &entry{flow: id, state: s, used: now}
-		e.place, t.flows[id] = t.queues[s].PushBack(e), e
-	}
+	e.state, e.used = s, now
+	e.place, t.flows[id] = t.queues[s].PushBack(e), e
 }

@@ -31,24 +31,20 @@ func (r *Replica) SetRules(rules []firewall.Rule) error {
 		return refused("this copy is a backup: ask the VM's primary")
 	}
 	r.firewall.SetRules(rules)
-	r.hadRules = r.hadRules || len(rules) > 0
 	p.shareFirewall()
 	return nil
 }
 
 // track shows the firewall an output before it is held.
 func (r *primary) track(o event.OutputBody) {
-	if f, ok := o.(event.FrameOut); ok && r.hadRules {
+	if f, ok := o.(event.FrameOut); ok {
 		r.firewall.Sent(f.Device, f.Frame.Data, r.now)
 		r.shareFirewall()
 	}
 }
 
-// shareFirewall sends the backups what has changed, and a new one everything. A VM that never had a rule sends nothing.
+// shareFirewall sends the backups what has changed, and a new one everything.
 func (r *primary) shareFirewall() {
-	if !r.hadRules {
-		return
-	}
 	changes := r.firewall.Changes()
 	for _, l := range r.lines {
 		if l.follower == nil || l.follower.Peer().Passive {

@@ -60,13 +60,11 @@ func (r *receiver) takeFrames(slot event.DeviceID, n world.Network, now ft.Time)
 			break
 		}
 		size += len(f.Data)
-		if len(f.Data) > 0 && !r.firewall.Admits(slot, f.Data, now, r.dropped) {
-			f.Data = nil
-		}
 		frames = append(frames, f)
 	}
 	r.moreFrames = r.moreFrames || len(frames) == maxFramesPerEntry || size >= maxFrameBytes
-	mark, fitted := n.Mark(), fit(r.m.Offloads(slot), frames)
+	admits := func(frame []byte) bool { return r.firewall.Admits(slot, frame, now, r.dropped) }
+	mark, fitted := n.Mark(), fit(r.m.Offloads(slot), frames, admits)
 	clear(frames)
 	r.arriving = frames
 	for frames = fitted; len(frames) > 0; {
@@ -115,8 +113,14 @@ func (r *receiver) tellLogged() {
 
 // fit prepares received frames for the offloads that a driver has agreed to. Without any, it gets whole frames with their
 // checksums. Frames that the log can't carry, and more segments than any driver has room for, are dropped, as networks do.
-func fit(o net.Offloads, frames []event.Frame) []event.Frame {
+// admits judges each frame as the guest would get it, because a sender's offload can rewrite any header.
+func fit(o net.Offloads, frames []event.Frame, admits func([]byte) bool) []event.Frame {
 	out := make([]event.Frame, 0, len(frames))
+	add := func(f event.Frame) {
+		if admits(f.Data) {
+			out = append(out, f)
+		}
+	}
 	for _, f := range frames {
 		if len(f.Data) == 0 || !replay.Loggable(f) || len(out) >= maxFitted {
 			continue
@@ -126,13 +130,13 @@ func fit(o net.Offloads, frames []event.Frame) []event.Frame {
 		takesWhole := o.CSum && (kind == vswitch.GSOTCPv4 && o.TSO4 || kind == vswitch.GSOTCPv6 && o.TSO6)
 		switch {
 		case takesWhole && partial, !large && (o.CSum || !partial):
-			out = append(out, f)
+			add(f)
 		case takesWhole: // The server's card has merged it, and the guest's card would drop it as it is.
 			if f, ok := vswitch.Partial(f); ok {
-				out = append(out, f)
+				add(f)
 			}
 		case !large || len(f.Data) <= maxSegments*int(f.Offload.GSOSize):
-			vswitch.Segment(f, func(b []byte) { out = append(out, event.Frame{Data: b}) })
+			vswitch.Segment(f, func(b []byte) { add(event.Frame{Data: b}) })
 		}
 	}
 	return out

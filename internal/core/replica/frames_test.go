@@ -19,7 +19,7 @@ func TestFitMergedSegments(t *testing.T) {
 	for _, driver := range []net.Offloads{{}, {CSum: true}, {CSum: true, TSO4: true}, {CSum: true, TSO6: true}, {TSO4: true, TSO6: true}} {
 		for kind, data := range map[uint8][]byte{vswitch.GSOTCPv4: v4, vswitch.GSOTCPv6: v6, vswitch.GSOTCPv4 | vswitch.GSOECN: v4} {
 			for _, flags := range []uint8{0, dataValid} {
-				got := fit(driver, []event.Frame{{Offload: event.Offload{Flags: flags, GSOType: kind, GSOSize: 10}, Data: data}})
+				got := fit(driver, []event.Frame{{Offload: event.Offload{Flags: flags, GSOType: kind, GSOSize: 10}, Data: data}}, func([]byte) bool { return true })
 				frames, want := 2, event.Offload{}
 				if driver.CSum && (kind == vswitch.GSOTCPv4 && driver.TSO4 || kind == vswitch.GSOTCPv6 && driver.TSO6) {
 					payload := uint16(len(data) - 20)
@@ -30,5 +30,17 @@ func TestFitMergedSegments(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// The firewall sees the bytes that the guest gets, also if the sender has its checksum written over a header.
+func TestFitJudgesTheResult(t *testing.T) {
+	const portAt = 36
+	sent := []byte{12: 8, 14: 0x45, 17: 28, 23: 17, portAt + 1: 53, 39: 8, 41: 0}
+	frames := []event.Frame{{Offload: event.Offload{Flags: vswitch.NeedsChecksum, CsumStart: 34, CsumOffset: 6}, Data: sent},
+		{Offload: event.Offload{Flags: vswitch.NeedsChecksum, CsumStart: 34, CsumOffset: 2}, Data: sent}}
+	isForPort := func(frame []byte) bool { return [2]byte(frame[portAt:]) == [2]byte{0, 53} }
+	if got := fit(net.Offloads{}, frames, isForPort); len(got) != 1 || !isForPort(got[0].Data) {
+		t.Errorf("the guest gets %v", got)
 	}
 }

@@ -84,7 +84,6 @@ func (r *backup) begin(hello ft.Hello) (err error) {
 // packet implements role.
 func (r *backup) packet(_ *line, kind byte, b []byte) error {
 	if kind == packetFirewall {
-		r.hadRules = true
 		return r.firewall.Apply(b, r.now)
 	}
 	if r.ft == nil {

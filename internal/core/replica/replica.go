@@ -139,7 +139,6 @@ type Replica struct {
 	held      []heldOutput // external outputs emitted and not known to have left, and what waits behind them
 	announcer announcer
 	firewall  firewall.Firewall
-	hadRules  bool // at some time; a backup of release 0.10 knows no firewall
 	inflow    inflow
 	outflow   *outflow // nil unless it has handed over, and still passes frames on
 	button    button
@@ -252,7 +251,7 @@ func newReplica(cfg Config, w World) *Replica {
 	}
 	r.w.Dropped = cmp.Or(w.Dropped, new(drops.Counter))
 	r.firewall.SetRules(cfg.Allow)
-	r.now, r.hadRules = r.clock(), len(cfg.Allow) > 0
+	r.now = r.clock()
 	return r
 }
 

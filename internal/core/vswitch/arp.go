@@ -46,6 +46,15 @@ func ParseARP(frame []byte) (a ARP, ok bool) {
 	return a, true
 }
 
+// HasARP reports whether a frame carries ARP or RARP behind the tags that IPPacket skips.
+func HasARP(frame []byte) bool {
+	if len(frame) < headerLen {
+		return false
+	}
+	_, etherType := etherPayload(frame)
+	return etherType == typeARP || etherType == typeRARP
+}
+
 // Frame encodes the packet in a frame from its sender. An IP address that is not set becomes 0.0.0.0.
 func (a ARP) Frame(to MAC) []byte {
 	b := be.AppendUint16(slices.Clone(arpPrefix[:]), a.Op)
