@@ -7,18 +7,23 @@ import (
 	"slices"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/firewall"
 	"tandem/internal/host/route"
 )
 
+// privilegedRelease is the first whose daemons check from privileged ports, and whose copies can require those.
+const privilegedRelease release.Number = 12
+
 // unaddressed has the addresses from which a server pings a guest in a subnet where it has none.
 var unaddressed = netip.MustParsePrefix("169.254.0.0/24")
 
 // RulesOf returns the rules that a VM should run with: the operator's with the addresses of the VMs that they name, and those that
-// admit the servers' checks.
-func RulesOf(s *registry.Snapshot, spec client.Spec) []string {
+// admit the servers' checks. A server's address also stands for its other programs and for the guests behind its NAT, so a check must
+// come from a privileged port too.
+func RulesOf(s *registry.Snapshot, vm string, spec client.Spec) []string {
 	rules := vmspec.Rules(spec)
 	if len(rules) == 0 {
 		return nil
@@ -42,7 +47,11 @@ func RulesOf(s *registry.Snapshot, spec client.Spec) []string {
 	slices.SortFunc(servers, netip.Addr.Compare)
 	checks := []firewall.Rule{{Service: firewall.Ping, From: []netip.Prefix{unaddressed}}}
 	if len(servers) > 0 { // a rule without senders would admit anybody
-		checks = append(checks, vmspec.CheckedPorts(spec)...)
+		privileged := len(s.Before(privilegedRelease)) == 0 && s.CopyBefore(vm, privilegedRelease) == ""
+		for _, r := range vmspec.CheckedPorts(spec) {
+			r.Privileged = privileged
+			checks = append(checks, r)
+		}
 	}
 	for i := range checks {
 		checks[i].AddSenders(servers...)
@@ -64,7 +73,7 @@ func PacketsOf(s *registry.Snapshot, v client.VM) (*client.Firewall, []client.Dr
 	if !s.Copies[v.Name][host].Alive || p.Rules == "" && len(v.Spec.Allow) == 0 {
 		return nil, p.Dropped
 	}
-	f := &client.Firewall{Connections: p.Connections, Pending: p.Rules != registry.DigestRules(RulesOf(s, v.Spec))}
+	f := &client.Firewall{Connections: p.Connections, Pending: p.Rules != registry.DigestRules(RulesOf(s, v.Name, v.Spec))}
 	for _, r := range vmspec.Rules(v.Spec) {
 		for _, name := range r.VMs {
 			if len(addressesOf(s, name)) == 0 && !slices.Contains(f.Unknown, name) {

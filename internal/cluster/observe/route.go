@@ -8,7 +8,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 )
 
@@ -21,10 +20,7 @@ func RoutedCardOf(s *registry.Snapshot, v client.VM) *client.RoutedCard {
 	}
 	report, reports := s.Alive[primary]
 	card := &client.RoutedCard{MTU: report.Packets[v.Name].MTU}
-	switch {
-	case s.CopyBefore(v.Name, specs.SeveralRelease) != "": // such a copy reports no settings, and they can't change while it runs
-		return nil
-	case reports && card.MTU == 0: // it is starting or ending
+	if reports && card.MTU == 0 { // it is starting or ending
 		return nil
 	}
 	hosts, in := []string{primary}, InstanceOf(s, v)

@@ -12,13 +12,12 @@ import (
 	"tandem/internal/host/control"
 )
 
-// A copy that could serve is pending until it reports the card's settings. One of release 0.10 reports none, and its card can't have changed.
+// A copy that could serve is pending until it reports the card's settings.
 func TestPendingCopies(t *testing.T) {
 	const now, before = "192.0.2.7", "192.0.2.8"
 	v := client.VM{Name: "web", Power: true, FT: true, Spec: client.Spec{Network: "route:" + now}}
 	for what, c := range map[string]struct {
 		reports map[string]string
-		program string
 		dropped bool // the primary goes on without the backup
 		pending string
 	}{
@@ -27,7 +26,6 @@ func TestPendingCopies(t *testing.T) {
 		"its daemon is stopped":      {reports: map[string]string{"a": now}, pending: "b"},
 		"the primary's is stopped":   {reports: map[string]string{"b": now}, pending: "a"},
 		"the backup's host has died": {reports: map[string]string{"a": now, "b": before}, dropped: true},
-		"the backup is older":        {reports: map[string]string{"a": now}, program: "0.10.0"},
 	} {
 		claim := registry.Claim{Node: "a", Owner: "first", Epoch: 2}
 		if c.dropped {
@@ -35,7 +33,7 @@ func TestPendingCopies(t *testing.T) {
 		}
 		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b"}}, Claims: map[string]registry.Claim{"web": claim}, Alive: map[string]registry.Alive{},
 			States: map[string]registry.State{"web": {Backup: &registry.Backup{Host: "b", Token: "second", Owner: "first", Epoch: 2}}},
-			Copies: map[string]map[string]registry.Copy{"web": {"a": {Alive: true, Token: "first"}, "b": {Alive: true, Token: "second", State: control.Replaying, Program: c.program}}}}
+			Copies: map[string]map[string]registry.Copy{"web": {"a": {Alive: true, Token: "first"}, "b": {Alive: true, Token: "second", State: control.Replaying}}}}
 		for host, settings := range c.reports {
 			s.Alive[host] = registry.Alive{Packets: map[string]registry.Packets{"web": {Route: registry.DigestRoute(settings), MTU: 1500}}}
 		}

@@ -244,7 +244,7 @@ func (w *watch) askPort() {
 
 // serviceQuestion returns a question to where clients find the guest: the given address, or else an address of the first card that answers.
 func (w *watch) serviceQuestion(serviceAddress netip.Addr) Question {
-	q := Question{VM: w.vm.Name, Local: w.here.Primary}
+	q := Question{VM: w.vm.Name, Local: w.here.Primary, Firewalled: len(w.vm.Spec.Allow) > 0}
 	last, _ := netip.ParseAddr(observe.GuestOf(w.records, w.vm.Name, w.self))
 	ip, best := cmp.Or(serviceAddress, last), -1
 	for _, a := range w.addresses {

@@ -77,6 +77,7 @@ type Question struct {
 	Card         nic.Card
 	LAN          LAN
 	Local        bool                // the guest runs on this host
+	Firewalled   bool                // the VM has rules
 	Stations     []registry.Station  // whom to ask
 	Port         uint16              // of TestPort
 	Size         int                 // of TestFullSize: the guest's MTU

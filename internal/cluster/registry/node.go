@@ -51,12 +51,6 @@ type Alive struct {
 	CPUModel  string `json:"cpu_model,omitempty"` // the model that its KVM provides; empty without KVM
 	ScalesTSC bool   `json:"scales_tsc,omitempty"`
 
-	// Only release 0.10 reads these, and needs them to be true.
-	SeveralBackups bool `json:"several_backups,omitempty"`
-	Tasks          bool `json:"tasks,omitempty"`
-	Reserves       bool `json:"reserves,omitempty"`
-	CanArchive     bool `json:"can_archive,omitempty"`
-
 	SandboxGap string `json:"sandbox_gap,omitempty"` // why its replicas are not fully sandboxed
 
 	Archived map[string]Archived `json:"archived,omitempty"` // by VM, of its primaries
@@ -64,7 +58,7 @@ type Alive struct {
 	Addresses []AddressReport `json:"addresses,omitempty"` // of its copies' routed cards
 
 	Packets map[string]Packets `json:"packets,omitempty"` // by VM, of its primaries
-	Sources []netip.Addr       `json:"sources,omitempty"` // from which its checks may come; only while some VM has a firewall
+	Sources []netip.Addr       `json:"sources,omitempty"` // from which its checks may come; only while some VM has a firewall or a private card
 
 	MissesPulses bool `json:"misses_pulses,omitempty"` // those of the other of two servers do not arrive
 

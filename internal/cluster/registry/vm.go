@@ -104,9 +104,7 @@ type Copy struct {
 	Agent       *client.GuestInfo `json:"agent,omitempty"`        // never changed in place, so that copies can be compared
 	GuestFrozen bool              `json:"guest_frozen,omitempty"` // its agent has not confirmed a thaw in time
 
-	SeveralBackups bool `json:"several_backups,omitempty"` // only release 0.10 reads it, and needs it to be true
-	Ties           bool `json:"ties,omitempty"`            // only release 0.10 reads it, and needs it to be true
-	Regrouping     bool `json:"regrouping,omitempty"`      // as a primary, it is dropping a backup or waits for one to reconnect
+	Regrouping bool `json:"regrouping,omitempty"` // as a primary, it is dropping a backup or waits for one to reconnect
 
 	// Bytes of the disks that a primary has resynchronized for a new backup, and that are left.
 	Resynced   uint64 `json:"resynced,omitempty"`

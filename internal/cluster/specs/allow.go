@@ -4,19 +4,13 @@ package specs
 
 import (
 	"fmt"
-	"net/http"
-	"strings"
 
 	"tandem/client"
-	"tandem/internal/base/release"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
-
-// firewallRelease is the first that has a firewall.
-const firewallRelease release.Number = 11
 
 // The limits of the rules that an operator writes. A daemon adds rules and senders to those.
 const maxRules, maxSenders = 64, 256
@@ -26,14 +20,11 @@ func CheckRules(s *registry.Snapshot, v client.VM) error {
 	if len(v.Spec.Allow) == 0 {
 		return nil
 	}
-	if err := CheckFirewallRelease(s, v.Spec); err != nil {
-		return err
-	}
-	if host := s.CopyBefore(v.Name, firewallRelease); host != "" {
-		return api.Failf(http.StatusConflict, "--allow: the copy of %s on %s still runs a program without a firewall: replace it with tandem migrate, or restart the VM", v.Name, host)
-	}
 	senders := 0
 	for _, r := range vmspec.Rules(v.Spec) {
+		if r.Privileged {
+			return api.Refuse("--allow %s: only from= may follow a comma: repeat it for more senders, and repeat --allow for more ports", r)
+		}
 		senders += len(r.From) + len(r.VMs)
 		for _, name := range r.VMs {
 			if sender, exists := s.VM(name); exists && !sender.Deleted {
@@ -57,14 +48,6 @@ func checkSender(sender, to client.VM) error {
 		return fmt.Errorf("%s has neither a routed card nor a --service-address: give it one, or write its address after from=", sender.Name)
 	case HasCard(sender.Spec, nic.KindPrivate) && sender.Spec.ServiceAddress == "" && !isRouted:
 		return fmt.Errorf("%s is private, and reaches %s through NAT: give %[2]s a routed card, or write the servers' addresses after from=", sender.Name, to.Name)
-	}
-	return nil
-}
-
-// CheckFirewallRelease refuses rules while a machine would ignore them. It is the only check of the rules that an import or a restore brings.
-func CheckFirewallRelease(s *registry.Snapshot, spec client.Spec) error {
-	if old := s.Before(firewallRelease); len(old) > 0 && len(spec.Allow) > 0 {
-		return api.Failf(http.StatusConflict, "--allow needs release %v on every machine: upgrade %s first", firewallRelease, strings.Join(old, ", "))
 	}
 	return nil
 }

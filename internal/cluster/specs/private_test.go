@@ -50,19 +50,3 @@ func TestPrivateAddresses(t *testing.T) {
 		t.Errorf("a second VM from the archive has %q, and warns %s", rewound.Spec.Networks(), warned)
 	}
 }
-
-// A private card and a machine of release 0.10 exclude each other.
-func TestPrivateNeedsRelease(t *testing.T) {
-	db := withCards("db", "route:private")
-	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Release: 11}, {Name: "b", Release: 10}}}
-	if got := fmt.Sprint(SettleCards(s, &db)); !strings.Contains(got, "upgrade b first") {
-		t.Errorf("beside release 0.10: %s", got)
-	}
-	if err := CheckJoiningRelease(s, "c", 10); err != nil {
-		t.Error(err)
-	}
-	s.VMs = []client.VM{db}
-	if CheckJoiningRelease(s, "c", 10) == nil || CheckJoiningRelease(s, "c", 11) != nil {
-		t.Error("with a private card, only release 0.11 may join")
-	}
-}

@@ -7,10 +7,8 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"tandem/client"
-	"tandem/internal/base/release"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
@@ -18,20 +16,14 @@ import (
 	"tandem/internal/host/route"
 )
 
-// SeveralRelease is the first whose routed cards have several addresses, and change while the VM runs.
-const SeveralRelease release.Number = 11
-
 // CheckRoute refuses a routed card whose addresses or tap are taken.
 func CheckRoute(s *registry.Snapshot, v client.VM) error {
 	card, routed := vmspec.Route(v.Spec)
 	if !routed {
 		return nil
 	}
-	if err := checkPrivate(s, card); err != nil {
-		return err
-	}
-	if old := s.Before(SeveralRelease); len(old) > 0 && needsSeveralRelease(card) {
-		return api.Failf(http.StatusConflict, "a routed card with several addresses, a prefix or tap= needs release %v on every machine: upgrade %s first", SeveralRelease, strings.Join(old, " and "))
+	if card.Private && len(card.Addresses) == 0 {
+		return api.Failf(http.StatusConflict, "the private card has got no address from %v: give it one, as in route:private,192.168.237.2", route.Pool)
 	}
 	ranges := card.Ranges()
 	for _, r := range ranges {
@@ -69,8 +61,6 @@ func checkApart(card route.Config, ranges []netip.Prefix, other client.VM, their
 	return nil
 }
 
-func needsSeveralRelease(card route.Config) bool { return card.HasSeveral() || card.Tap != "" }
-
 func hasAddress(h client.Node, r netip.Prefix) bool {
 	own, _ := netip.ParseAddr(h.Address)
 	return r.Contains(own.Unmap()) || slices.ContainsFunc(h.Links, func(link netip.AddrPort) bool { return r.Contains(link.Addr().Unmap()) })
@@ -80,19 +70,11 @@ func hasAddress(h client.Node, r netip.Prefix) bool {
 // stores the old name. A card that later gets the old addresses needs a name of its own.
 
 // KeepTap gives the changed routed card of a VM that runs the tap that its copies have.
-func KeepTap(s *registry.Snapshot, v *client.VM, was client.Spec) error {
+func KeepTap(v *client.VM, was client.Spec) {
 	before, _ := vmspec.Route(was)
-	if now, _ := vmspec.Route(v.Spec); now.String() == before.String() {
-		return nil
+	if now, _ := vmspec.Route(v.Spec); now.String() != before.String() {
+		setTap(v, before.Device())
 	}
-	if old := s.Before(SeveralRelease); len(old) > 0 {
-		return api.Failf(http.StatusConflict, "a routed card changes while its VM runs only with release %v on every machine: upgrade %s first, or run tandem shutdown", SeveralRelease, strings.Join(old, " and "))
-	}
-	if host := s.CopyBefore(v.Name, SeveralRelease); host != "" {
-		return api.Failf(http.StatusConflict, "the copy of %s on %s still runs a program that can't change its card: replace it with tandem migrate, or run tandem shutdown", v.Name, host)
-	}
-	setTap(v, before.Device())
-	return nil
 }
 
 // AssignTap gives the routed card of a VM that is off a tap that no other VM has kept.

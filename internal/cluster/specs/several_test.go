@@ -23,13 +23,9 @@ func TestOverlappingCards(t *testing.T) {
 			t.Errorf("%s: got %s, want %q", card, got, says)
 		}
 	}
-	s.Nodes = []client.Node{{Name: "a", Address: "198.51.100.9", Release: client.Release(SeveralRelease)}}
+	s.Nodes = []client.Node{{Name: "a", Address: "198.51.100.9"}}
 	if got := fmt.Sprint(CheckRoute(s, withCards("other", "route:198.51.100.8/29"))); !strings.Contains(got, "contains the address of the machine a") {
 		t.Errorf("got %s", got)
-	}
-	s.Nodes[0].Release--
-	if got := fmt.Sprint(CheckRoute(s, s.VMs[0]), CheckJoiningRelease(s, "b", SeveralRelease-1)); !strings.Contains(got, "upgrade a first") || !strings.Contains(got, "on b first") {
-		t.Errorf("beside release 0.10: %s", got)
 	}
 }
 
@@ -38,8 +34,8 @@ func TestTapOutlastsAddresses(t *testing.T) {
 	tapOf := func(v client.VM) string { card, _ := vmspec.Route(v.Spec); return card.Device() }
 	first, changed, back := withCards("web", "route:192.0.2.50"), withCards("web", "route:192.0.2.60,model=e1000e"), withCards("web", "route:192.0.2.50")
 	s := &registry.Snapshot{VMs: []client.VM{first}}
-	if err := KeepTap(s, &changed, first.Spec); err != nil || tapOf(changed) != tapOf(first) {
-		t.Fatalf("the card is %s: %v", changed.Spec.Network, err)
+	if KeepTap(&changed, first.Spec); tapOf(changed) != tapOf(first) {
+		t.Fatalf("the card is %s", changed.Spec.Network)
 	}
 	s.VMs[0] = changed
 	next := withCards("next", "route:192.0.2.50")
@@ -49,8 +45,8 @@ func TestTapOutlastsAddresses(t *testing.T) {
 	if err := SettleCards(s, &next); err != nil || tapOf(next) == tapOf(changed) {
 		t.Errorf("the next VM has %s: %v", next.Spec.Network, err)
 	}
-	if err := KeepTap(s, &back, changed.Spec); err != nil || back.Spec.Network != first.Spec.Network {
-		t.Errorf("after a change back, the card is %s: %v", back.Spec.Network, err)
+	if KeepTap(&back, changed.Spec); back.Spec.Network != first.Spec.Network {
+		t.Errorf("after a change back, the card is %s", back.Spec.Network)
 	}
 	if AssignTap(s, &changed); changed.Spec.Network != "route:192.0.2.60,model=e1000e" {
 		t.Errorf("while the VM is off, the card becomes %s", changed.Spec.Network)

@@ -16,8 +16,7 @@ func Rules(s client.Spec) []firewall.Rule {
 	return rules
 }
 
-// CheckedPorts returns the rules that a VM's checks need, without their senders. A firewall can't tell a server's daemon from the other
-// programs and the containers on that server, so no data may follow a connection unless a check sends some.
+// CheckedPorts returns the rules that a VM's checks need, without their senders. No data may follow a connection unless a check sends some.
 func CheckedPorts(s client.Spec) (rules []firewall.Rule) {
 	add := func(service firewall.Service, port uint16) {
 		known := slices.ContainsFunc(rules, func(r firewall.Rule) bool { return r.Service == service && r.First == port })

@@ -22,6 +22,7 @@ const (
 	Metadata      Reason = "metadata"
 	Unroutable    Reason = "unroutable"
 	ClosedNetwork Reason = "closed-network"
+	Machine       Reason = "cluster-machine"
 	TooBig        Reason = "too-big"
 )
 
@@ -35,6 +36,7 @@ func (r Reason) Explanation() string {
 		Metadata:      "sent by the guest to a cloud's metadata service",
 		Unroutable:    "sent by the guest to a link-local or broadcast address, or to one of its own that it has not configured",
 		ClosedNetwork: "sent by the guest to a network that is behind none of its server's uplinks, such as Docker's or a VPN",
+		Machine:       "sent by a private guest to a machine of the cluster, which would take them for its server's; give the VM a routed address for that",
 		TooBig:        "sent by the guest with more bytes than its card's MTU; the guest was told the MTU",
 	}[r]
 }

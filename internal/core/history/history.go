@@ -43,9 +43,6 @@ const (
 	Named                   // the base is stored, and Data is its Names
 )
 
-// TakesUnreadable is set in the At of Follow for a copy of release 0.10, which sends Unreadable only then.
-const TakesUnreadable = 1
-
 // The messages of a replica. All but Entries repeat the Base of the request.
 const (
 	Entries    Kind = iota + 16 // Data is a Chunk

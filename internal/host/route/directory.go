@@ -16,35 +16,20 @@ import (
 // directoryFile is replaced whole, so a replica's sandbox must admit the directory that it is in.
 const directoryFile = "names.json"
 
-// Directory is what the gateways of a server need to answer DNS queries. The daemon keeps it in a file, so that
+// Directory is what the gateways of a server know of the cluster. The daemon keeps it in a file, so that
 // names are resolved while the daemon is stopped.
 type Directory struct {
 	netswitch.Directory
-	// Older are the DNS servers that DHCP hands out while a guest may move to a server of release 0.10, whose gateway has no resolver.
-	Older []netip.Addr `json:",omitempty"`
+	// Machines has the addresses of the cluster's machines. They trust a server's address, so the NAT does not connect to them.
+	Machines []netip.Addr `json:",omitempty"`
 }
 
-// NewDirectory returns a directory with this server's resolvers and no guests. mixed says that a machine or a copy still runs release 0.10.
-func NewDirectory(mixed bool) (d Directory) {
+// NewDirectory returns a directory with this server's resolvers and no guests.
+func NewDirectory() (d Directory) {
 	if d.Resolvers = netswitch.NameServers(netswitch.ResolvConf); len(d.Resolvers) == 0 {
 		d.Resolvers = []string{"127.0.0.1"} // resolv.conf(5)
 	}
-	if mixed {
-		d.Older = routable(d.Resolvers)
-	}
-	if mixed && len(d.Older) == 0 {
-		d.Older = routable(netswitch.NameServers("/run/systemd/resolve/resolv.conf"))
-	}
 	return d
-}
-
-func routable(servers []string) (list []netip.Addr) {
-	for _, text := range servers {
-		if ip, err := parseAddress(text); err == nil && len(list) < maxServers {
-			list = append(list, ip)
-		}
-	}
-	return list
 }
 
 // Add gives a VM's first addresses the name VM.internal.

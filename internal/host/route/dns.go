@@ -11,11 +11,8 @@ var ownResolvers = []netip.Addr{netip.MustParseAddr("169.254.0.53"), netip.MustP
 
 // nameServers returns the DNS servers that the guest is told to use.
 func (g *gateway) nameServers() []netip.Addr {
-	switch older := g.directory.Load().Older; {
-	case len(g.DNS) > 0:
+	if len(g.DNS) > 0 {
 		return g.DNS
-	case len(older) > 0:
-		return older
 	}
 	return ownResolvers
 }

@@ -33,7 +33,7 @@ func datagramIn(frame []byte) datagram {
 
 // The gateway answers for the names that the daemon has stored, whichever server is asked. It passes all other queries on.
 func TestGuestNames(t *testing.T) {
-	b, dir, stored := newBench(), t.TempDir(), NewDirectory(false)
+	b, dir, stored := newBench(), t.TempDir(), NewDirectory()
 	stored.Add("db", Config{Addresses: []netip.Addr{client4, client6}})
 	if err := stored.Store(dir); err != nil {
 		t.Fatal(err)
@@ -57,18 +57,13 @@ func TestGuestNames(t *testing.T) {
 	}
 }
 
-// A guest gets the gateway's resolver, unless its card names others, or it may move to a release that has none.
+// A guest gets the gateway's resolver, unless its card names others.
 func TestNameServers(t *testing.T) {
-	b, older := newBench(), routable([]string{"127.0.0.53", "192.0.2.54"})
-	b.directory.Store(&Directory{Older: older})
+	b := newBench()
 	if got := b.nameServers(); !slices.Equal(got, b.DNS) {
 		t.Errorf("with dns=: %v", got)
 	}
 	b.DNS = nil
-	if got := b.nameServers(); !slices.Equal(got, []netip.Addr{ip("192.0.2.54")}) {
-		t.Errorf("beside release 0.10: %v", got)
-	}
-	b.directory.Store(new(NewDirectory(false)))
 	if got := b.nameServers(); !slices.Equal(got, ownResolvers) {
 		t.Errorf("by default: %v", got)
 	}

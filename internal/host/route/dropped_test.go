@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"tandem/internal/core/drops"
+	"tandem/internal/machine/event"
 )
 
 // The gateway says why it drops a packet of the guest, and which packet that was.
@@ -24,5 +25,18 @@ func TestDropsAreCounted(t *testing.T) {
 		if got := b.dropped.Totals(); len(sent) > 0 || len(got) != 1 || got[0] != want {
 			t.Errorf("%d frames left, and the counts are %v, want %v", len(sent), got, want)
 		}
+	}
+}
+
+// The NAT has its server's address, so it stays away from the machines that trust that address.
+func TestNATAvoidsMachines(t *testing.T) {
+	b, translated, server := newBench(), 0, ip("192.0.2.2")
+	b.Private, b.outlet = true, func(event.Frame) { translated++ }
+	b.directory.Store(&Directory{Machines: []netip.Addr{server}})
+	for _, to := range []netip.Addr{server, client4} {
+		b.gets(udp(guest4, to, 7370, nil).frame(GatewayMAC, guestMAC))
+	}
+	if got := b.dropped.Totals(); translated != 1 || len(got) != 1 || got[0].Reason != drops.Machine || got[0].Last.To.Addr() != server {
+		t.Errorf("%d packets were translated, and the counts are %v", translated, got)
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"crypto/sha256"
 	"iter"
 	"net/netip"
+	"slices"
 
+	"tandem/internal/core/drops"
 	"tandem/internal/machine/event"
 
 	"github.com/vishvananda/netlink"
@@ -56,7 +58,11 @@ func (c Config) mayReach(ip netip.Addr) bool {
 
 // translate gives the outlet a packet that the tap's filter has sent back. There is no NAT for other protocols.
 func (g *gateway) translate(p Packet, f event.Frame) {
-	if g.Private && g.Has(p.From) && (p.protocol == unix.IPPROTO_TCP || p.protocol == unix.IPPROTO_UDP) {
+	switch {
+	case !g.Private || !g.Has(p.From):
+	case slices.Contains(g.directory.Load().Machines, p.To):
+		g.dropped.Count(drops.Machine, p.summary())
+	case p.protocol == unix.IPPROTO_TCP || p.protocol == unix.IPPROTO_UDP:
 		g.outlet(f)
 	}
 }

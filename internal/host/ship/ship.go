@@ -134,7 +134,7 @@ func (w *Writer) Ship(ctx context.Context) error {
 		}
 	})
 	defer w.Spool.OnUpload(nil)
-	if err := cmp.Or(w.Spool.adopt(), w.conn.Send(history.Message{Kind: history.Follow, At: history.TakesUnreadable})); err != nil {
+	if err := cmp.Or(w.Spool.adopt(), w.conn.Send(history.Message{Kind: history.Follow})); err != nil {
 		return err
 	}
 	helpers.Go(func() { w.keepBases(ctx) })

@@ -62,7 +62,7 @@ func TestFirewall(t *testing.T) {
 	t.Parallel()
 	const service = "10.99.0.50:6379"
 	l := lab.NewFilteredLAN(t)
-	l.CreateRouted("db", "10.99.0.50", "--host", "a", "--service-port", "6379", "--allow", "tcp:6379,from=web")
+	l.CreateRouted("db", "10.99.0.50", "--host", "a", "--service-port", "6379", "--check", `tcp:6379,send=PING\r\n,expect=PONG`, "--allow", "tcp:6379,from=web")
 	l.Until("the servers' check passes", time.Minute, func() bool { return l.VM("b", "db").GuestAnswers.Verdict == client.Yes })
 	if lab.Greet(l.DialFrom("b", service)) != nil {
 		t.Error("a program on a server uses the port that is open only for its check")

@@ -127,6 +127,10 @@ func TestPrivateCard(t *testing.T) {
 	guest.Succeeds("ping -c 1 -s 1472 web.internal")
 	outward := l.Converse(guest, lab.WorldAddress)
 	outward.GoesOn("through NAT")
+	l.Until("the NAT refuses the other server's cluster port", time.Minute, func() bool {
+		guest.Succeeds("! timeout 2 nc " + l.SubnetAddress("b") + " 7370")
+		return strings.Contains(l.Ask("a", "info", "db"), "cluster-machine")
+	})
 	denyNames(l)
 	guest.Succeeds("nslookup -type=a example.com " + lab.WorldAddress + " 2>&1 | grep -q NXDOMAIN")
 

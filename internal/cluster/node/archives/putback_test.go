@@ -30,7 +30,7 @@ func TestPutBackAwaitsBase(t *testing.T) {
 	heartbeat := c.Heartbeat("a")
 	report := func() {
 		r := registry.Archived{Archive: s.Archives["near"].ID, Run: uint64(runOf(s, v, archived.Load())), Last: 1, Saved: time.Now()}
-		_ = heartbeat.Save(b.Admin, registry.Alive{Tasks: true, CanArchive: true, Archived: map[string]registry.Archived{"db": r}}) // it is repeated
+		_ = heartbeat.Save(b.Admin, registry.Alive{Archived: map[string]registry.Archived{"db": r}}) // it is repeated
 	}
 	report()
 	var reporter sync.WaitGroup

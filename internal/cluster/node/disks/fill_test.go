@@ -41,7 +41,7 @@ func newBed(t *testing.T) *bed {
 			Transfer: snapshots.NewTransfer(lh, rc, ps, nil, nil, catalog, h.Runner)})
 		return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 			if beat.Renew(ctx) == nil && beat.Revision() == 0 {
-				_ = beat.Save(ctx, registry.Alive{Tasks: true}) // the next turn tries again
+				_ = beat.Save(ctx, registry.Alive{}) // the next turn tries again
 			}
 			storage.ScanStorage(time.Now())
 			storage.ReportStorage(ctx, c, s)

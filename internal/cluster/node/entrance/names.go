@@ -4,24 +4,21 @@ package entrance
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 
-	"tandem/client"
-	"tandem/internal/base/release"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/route"
 )
 
-// resolverRelease is the first whose gateways have a resolver.
-const resolverRelease release.Number = 11
-
-// storeNames tells this server's replicas the names of the routed guests, and where to ask for all other names.
+// storeNames tells this server's replicas the names of the routed guests, where to ask for all other names, and the machines' addresses.
 func (e *Entrance) storeNames(s *registry.Snapshot) error {
 	if len(e.guests.Load().byAddress) == 0 {
 		return nil
 	}
-	d := route.NewDirectory(mayLackResolver(s))
+	d := route.NewDirectory()
+	d.Machines = machineAddresses(s)
 	for _, v := range s.VMs {
 		if cfg, routed := vmspec.Route(v.Spec); routed && !v.Deleted {
 			d.Add(v.Name, cfg)
@@ -33,13 +30,16 @@ func (e *Entrance) storeNames(s *registry.Snapshot) error {
 	return nil
 }
 
-// mayLackResolver reports whether a routed guest may yet continue in a copy whose gateway has no resolver.
-func mayLackResolver(s *registry.Snapshot) bool {
-	return len(s.Before(resolverRelease)) > 0 || slices.ContainsFunc(s.VMs, func(v client.VM) bool {
-		if s.CopyBefore(v.Name, resolverRelease) == "" {
-			return false
+func machineAddresses(s *registry.Snapshot) (list []netip.Addr) {
+	for _, h := range s.Nodes {
+		if ip, err := netip.ParseAddr(h.Address); err == nil {
+			list = append(list, ip.Unmap())
 		}
-		_, routed := vmspec.Route(v.Spec)
-		return routed
-	})
+		for _, link := range h.Links {
+			list = append(list, link.Addr().Unmap())
+		}
+		list = append(list, s.Alive[h.Name].Sources...)
+	}
+	slices.SortFunc(list, netip.Addr.Compare)
+	return slices.Compact(list)
 }

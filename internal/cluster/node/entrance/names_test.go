@@ -3,23 +3,21 @@
 package entrance
 
 import (
+	"fmt"
+	"net/netip"
 	"testing"
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
 )
 
-// Guests get the gateway's resolver only when no machine and no copy of a routed VM lacks it.
-func TestMayLackResolver(t *testing.T) {
-	for _, c := range []struct {
-		machine client.Release
-		copy    string
-		want    bool
-	}{{11, "0.11.0", false}, {10, "0.11.0", true}, {11, "0.10.0", true}} {
-		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Release: c.machine}}, VMs: []client.VM{{Name: "db", Spec: client.Spec{Network: "route:192.0.2.7"}}},
-			Copies: map[string]map[string]registry.Copy{"db": {"a": {Alive: true, Program: c.copy}}}}
-		if got := mayLackResolver(s); got != c.want {
-			t.Errorf("%+v: got %v", c, got)
-		}
+// The NAT learns every address of every machine, each once.
+func TestMachineAddresses(t *testing.T) {
+	ip := netip.MustParseAddr
+	s := &registry.Snapshot{
+		Nodes: []client.Node{{Name: "a", Address: "192.0.2.1", Links: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:7370")}}, {Name: "w", Address: "192.0.2.4", Witness: true}},
+		Alive: map[string]registry.Alive{"a": {Sources: []netip.Addr{ip("192.0.2.3"), ip("192.0.2.1")}}}}
+	if got := fmt.Sprint(machineAddresses(s)); got != "[192.0.2.1 192.0.2.2 192.0.2.3 192.0.2.4]" {
+		t.Error(got)
 	}
 }

@@ -79,7 +79,7 @@ func (l *realLAN) connect(ctx context.Context, q probe.Question) (o probe.Outcom
 	if !mayBeGuest(to.Addr()) {
 		return o
 	}
-	c, o := l.wayTo(q.Card).knock(ctx, to)
+	c, o := l.wayTo(q.Card).knock(ctx, q, to)
 	if c != nil {
 		c.Close()
 		o.Answering = q.Stations

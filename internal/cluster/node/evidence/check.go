@@ -25,8 +25,8 @@ var (
 )
 
 // obstacles are the errors that say nothing about the guest's service. The system errors among them are faults of this host.
-var obstacles = []error{errNoCard, errMayBeOtherVM, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, errNotStarted,
-	syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS, syscall.EADDRNOTAVAIL, syscall.ENETUNREACH, syscall.EPERM}
+var obstacles = []error{errNoCard, errMayBeOtherVM, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, errNotStarted, errUnprivileged,
+	syscall.EADDRINUSE, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS, syscall.EADDRNOTAVAIL, syscall.ENETUNREACH, syscall.EPERM}
 
 var errNoAddress = errors.New("the guest has no address")
 

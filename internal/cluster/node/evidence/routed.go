@@ -75,20 +75,20 @@ func (l *realLAN) askForDuplicates(ctx context.Context, q probe.Question, networ
 	return o
 }
 
-func (l routedWay) knock(ctx context.Context, to netip.AddrPort) (net.Conn, probe.Outcome) {
-	c, err := l.dial(ctx, "tcp", probe.Question{}, to)
+func (l routedWay) knock(ctx context.Context, q probe.Question, to netip.AddrPort) (net.Conn, probe.Outcome) {
+	c, err := l.dial(ctx, "tcp", q, to)
 	return c, probe.Outcome{Refused: errors.Is(err, syscall.ECONNREFUSED), Impossible: isObstacle(err)}
 }
 
 // dial may pass routers, because the operator, not the guest, has chosen the address.
-func (l routedWay) dial(ctx context.Context, network string, _ probe.Question, to netip.AddrPort) (net.Conn, error) {
+func (l routedWay) dial(ctx context.Context, network string, q probe.Question, to netip.AddrPort) (net.Conn, error) {
 	if !l.cfg.Owns(to.Addr()) {
 		return nil, errMayBeOtherVM
 	}
 	if route.IsOwn(to.Addr()) {
 		return nil, lan.ErrOtherMachine
 	}
-	return (&net.Dialer{}).DialContext(ctx, network, to.String())
+	return dialGuest(ctx, network, q, to)
 }
 
 // askUplink finds out whether any machine answers ARP on the uplink of a routed address. The check of that uplink sends the

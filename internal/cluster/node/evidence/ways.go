@@ -27,7 +27,7 @@ type way interface {
 	// ask sends a question to all of its stations at once.
 	ask(context.Context, probe.Question) probe.Outcome
 	// knock connects to the service port. Without a connection, the outcome says why.
-	knock(ctx context.Context, to netip.AddrPort) (net.Conn, probe.Outcome)
+	knock(ctx context.Context, q probe.Question, to netip.AddrPort) (net.Conn, probe.Outcome)
 	// dial connects to a check's port, if that is sure to reach the guest and no other machine.
 	dial(ctx context.Context, network string, q probe.Question, to netip.AddrPort) (net.Conn, error)
 }
@@ -49,7 +49,7 @@ func (noWay) ask(context.Context, probe.Question) probe.Outcome {
 	return probe.Outcome{Impossible: true}
 }
 
-func (noWay) knock(context.Context, netip.AddrPort) (net.Conn, probe.Outcome) {
+func (noWay) knock(context.Context, probe.Question, netip.AddrPort) (net.Conn, probe.Outcome) {
 	return nil, probe.Outcome{}
 }
 
@@ -63,7 +63,7 @@ type switchWay struct {
 	address string
 }
 
-func (w switchWay) knock(ctx context.Context, to netip.AddrPort) (net.Conn, probe.Outcome) {
+func (w switchWay) knock(ctx context.Context, _ probe.Question, to netip.AddrPort) (net.Conn, probe.Outcome) {
 	c, err := netswitch.Reach(ctx, w.address, to)
 	if err != nil {
 		return nil, probe.Outcome{Refused: true}
@@ -90,10 +90,10 @@ func (w switchWay) dial(ctx context.Context, network string, q probe.Question, t
 // tapWay reaches a guest over its LAN.
 type tapWay struct{ *realLAN }
 
-func (tapWay) knock(ctx context.Context, to netip.AddrPort) (net.Conn, probe.Outcome) {
-	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", to.String())
+func (tapWay) knock(ctx context.Context, q probe.Question, to netip.AddrPort) (net.Conn, probe.Outcome) {
+	c, err := dialGuest(ctx, "tcp", q, to)
 	routes, _ := netlink.RouteGet(to.Addr().AsSlice())
-	return c, probe.Outcome{Refused: errors.Is(err, syscall.ECONNREFUSED), Routed: len(routes) == 0 || routes[0].Gw != nil}
+	return c, probe.Outcome{Refused: errors.Is(err, syscall.ECONNREFUSED), Impossible: errors.Is(err, errUnprivileged), Routed: len(routes) == 0 || routes[0].Gw != nil}
 }
 
 func (tapWay) dial(ctx context.Context, network string, q probe.Question, to netip.AddrPort) (net.Conn, error) {
@@ -103,7 +103,7 @@ func (tapWay) dial(ctx context.Context, network string, q probe.Question, to net
 	if err := lan.CheckOwner(ctx, to.Addr(), q.Card.MAC); err != nil {
 		return nil, err
 	}
-	conn, err := (&net.Dialer{}).DialContext(ctx, network, to.String())
+	conn, err := dialGuest(ctx, network, q, to)
 	if err != nil {
 		return nil, err
 	}

@@ -28,7 +28,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/unique"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 )
 
 // Admitter lets other hosts join, and serves them afterwards.
@@ -168,9 +167,6 @@ func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admiss
 	}
 	s, err := c.Load(ctx)
 	if err != nil {
-		return a, err
-	}
-	if err := specs.CheckJoiningRelease(s, q.Name, release.Number(q.Release)); err != nil {
 		return a, err
 	}
 	if _, is := s.Node(q.Name); is {

@@ -493,5 +493,5 @@ func (ex *Executor) Alive() registry.Alive {
 		}
 	}
 	return registry.Alive{Release: release.Current, Boot: ex.local.Boot, HostBoot: ex.local.HostBoot, CPUs: cmp.Or(ex.local.CPUs, runtime.NumCPU()), Memory: ex.local.Memory, Free: max(0, free), Versions: ex.local.Versions, Guests: ex.local.Guests, Health: ex.health.Report(),
-		Lacks: ex.cache.Lacking(), SeveralBackups: true, Tasks: true, Reserves: true, CanArchive: true, CPUModel: ex.local.CPUModel, ScalesTSC: ex.local.ScalesTSC}
+		Lacks: ex.cache.Lacking(), CPUModel: ex.local.CPUModel, ScalesTSC: ex.local.ScalesTSC}
 }

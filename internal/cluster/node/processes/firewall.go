@@ -10,8 +10,10 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
+	"tandem/internal/host/nic"
 )
 
 // maxSources bounds the addresses that a server reports as its own.
@@ -24,7 +26,7 @@ func (tb *Table) passRules(p *process, status control.Status) {
 	if !exists || status.Role != observe.RolePrimary || tb.records.Client() == nil || tb.records.Trouble() != nil {
 		return
 	}
-	if rules := observe.RulesOf(s, v.Spec); !slices.Equal(rules, status.Firewall.Rules) {
+	if rules := observe.RulesOf(s, v.Name, v.Spec); !slices.Equal(rules, status.Firewall.Rules) {
 		if err := p.client.Do(control.SetRules{Rules: rules}); err != nil {
 			tb.local.Log.Debug("cannot change a copy's firewall yet", "vm", p.VM, "err", err)
 		}
@@ -63,10 +65,11 @@ func (tb *Table) Packets() map[string]registry.Packets {
 	return all
 }
 
-// Sources returns the addresses from which this host's checks may come, if any VM has a firewall.
+// Sources returns the addresses of this host, if any VM has a firewall or a private card. The one admits its checks by them, and the NAT of the
+// other stays away from them.
 func (tb *Table) Sources() []netip.Addr {
 	vms := tb.records.Newest().VMs
-	if !slices.ContainsFunc(vms, func(v client.VM) bool { return len(v.Spec.Allow) > 0 }) {
+	if !slices.ContainsFunc(vms, func(v client.VM) bool { return len(v.Spec.Allow) > 0 || specs.HasCard(v.Spec, nic.KindPrivate) }) {
 		return nil
 	}
 	addresses, err := net.InterfaceAddrs()

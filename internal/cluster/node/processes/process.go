@@ -47,10 +47,6 @@ type process struct {
 	Began   time.Time `json:"began"`
 	Round   int       `json:"round"`         // of its certificates
 	Made    time.Time `json:"made,omitzero"` // when its VM was created
-	// Only release 0.10 reads these after a downgrade, and needs them to be true.
-	DiskDir        bool `json:"disk_dir,omitempty"`
-	SeveralBackups bool `json:"several_backups,omitempty"`
-	Ties           bool `json:"ties,omitempty"`
 	// Release is that of its program. Daemons before 0.11 did not note it.
 	Release release.Number `json:"release,omitempty"`
 	// Rehearses says that it was started with --rehearse.
@@ -277,9 +273,9 @@ func ReportOf(s control.Status) registry.Copy {
 func (p *process) copyRecord() registry.Copy {
 	c := ReportOf(p.status)
 	c.Token, c.Role, c.Epoch, c.Address, c.PID, c.Alive = p.Token, p.Role, p.Epoch, p.Address, p.PID, p.alive
-	c.SeveralBackups, c.Regrouping = true, regrouping(p.status)
+	c.Regrouping = regrouping(p.status)
 	c.Resynced, c.ResyncLeft, c.Rehearses = p.resynced, p.resyncLeft, p.Rehearses
-	c.LinkLimits, c.Survived, c.Ties = p.status.LinkLimits(), p.survived, true
+	c.LinkLimits, c.Survived = p.status.LinkLimits(), p.survived
 	c.Timeout = cmp.Or(p.status.Timers.Timeout, p.Timeout)
 	c.CPU, c.Agent = string(p.supply), p.status.Agent
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
@@ -295,13 +291,13 @@ func (p *process) copyRecord() registry.Copy {
 // start starts a replica. The registry knows of it before it runs.
 func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *process, more ...string) error {
 	p.VM, p.dir, p.Began, p.alive = vm.Name, tb.local.Folder(vm.Name), time.Now(), true
-	p.Release, p.Watched, p.Ties = release.Current, true, true
+	p.Release, p.Watched = release.Current, true
 	p.notes = filepath.Join(tb.local.Run, local.NotesDir, vm.Name)
 	secrets, err := tb.records.Secrets(ctx, c, vm.Name, p.Role == observe.RolePrimary)
 	if err != nil {
 		return err
 	}
-	p.Round, p.Made, p.DiskDir, p.SeveralBackups = secrets.Round, vm.Made, true, true
+	p.Round, p.Made = secrets.Round, vm.Made
 	p.Rehearses, p.heard, p.Timeout = true, p.Began, vmspec.TimersOf(vm.Spec).Timeout
 	p.urgent = new(vmspec.TimersOf(vm.Spec).Urgent)
 	if last := tb.procs[vm.Name]; last != nil {

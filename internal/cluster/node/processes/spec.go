@@ -20,7 +20,7 @@ const specFile = "spec.json"
 // replicaCommand writes the VM's settings to a file, and returns the command that starts a replica
 // with them. Its flags say only where the replica finds things on this host.
 func (tb *Table) replicaCommand(p *process, s client.Spec, more []string) (*exec.Cmd, error) {
-	s.Allow = observe.RulesOf(tb.records.Newest(), s)
+	s.Allow = observe.RulesOf(tb.records.Newest(), p.VM, s)
 	if err := local.SaveJSON(p.file(specFile), tb.localSpec(s)); err != nil {
 		return nil, err
 	}

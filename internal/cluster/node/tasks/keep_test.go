@@ -20,7 +20,7 @@ func TestTakeUp(t *testing.T) {
 	rn, now := NewRunner(lh, rc, nil), time.Now()
 	rn.Register(client.TaskMove, Kind{Portable: true})
 	rn.Register(client.TaskPutBack, Kind{Portable: true, Expires: true})
-	s := &registry.Snapshot{Alive: map[string]registry.Alive{"a": {Tasks: true}, "up": {Tasks: true}},
+	s := &registry.Snapshot{Alive: map[string]registry.Alive{"a": {}, "up": {}},
 		Nodes: []client.Node{{Name: "a"}, {Name: "up"}, {Name: "down"}, {Name: "dead", Dead: "yes"}}}
 	changes := map[string]func(*registry.Task){
 		"late":        func(t *registry.Task) { t.Updated = now.Add(-2 * awayTime) },

@@ -112,7 +112,7 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 	if err := s.Free(old.Name); err != nil {
 		return nil, api.Fail(http.StatusConflict, err)
 	}
-	if err := cmp.Or(specs.CheckCards(s, old), specs.CheckFirewallRelease(s, old.Spec), stores.CheckUnused(ctx, s, old.Name, old.Spec.Disks...)); err != nil {
+	if err := cmp.Or(specs.CheckCards(s, old), stores.CheckUnused(ctx, s, old.Name, old.Spec.Disks...)); err != nil {
 		return nil, err
 	}
 	epoch := min(q.Epoch, maxEpoch) + observe.RestoreEpochs

@@ -145,13 +145,3 @@ func TestImportWhileDeleted(t *testing.T) {
 		}
 	}
 }
-
-// An import must not create a VM with rules while a server would run it without them.
-func TestImportWithRulesDuringUpgrade(t *testing.T) {
-	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Release: 11}, {Name: "b", Release: 10}}}
-	d := &snapshots.Definition{Spec: client.Spec{Allow: []string{"tcp:443"}}}
-	_, err := (&Creator{}).planImport(t.Context(), s, client.ImportRequest{}, &client.Imported{VM: "db"}, d, snapshot.Header{VM: "db"})
-	if err == nil || !strings.Contains(err.Error(), "upgrade b first") {
-		t.Errorf("the import returns %v", err)
-	}
-}

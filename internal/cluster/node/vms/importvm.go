@@ -89,7 +89,7 @@ func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q clien
 		done.Warnings = append(done.Warnings, "the stream has no definition of its VM: create "+done.VM+" with disks of the same sizes before you restore the snapshot")
 		return nil, nil
 	}
-	if err := cmp.Or(checkGiven(q.Disks, q.Networks, "", d.Spec), specs.CheckFirewallRelease(s, d.Spec)); err != nil {
+	if err := checkGiven(q.Disks, q.Networks, "", d.Spec); err != nil {
 		return nil, err
 	}
 	p := &importPlan{start: q.Start, vm: client.VM{Name: done.VM, Revision: 1, Asked: 1, FT: *cmp.Or(q.FT, &d.FT), Made: time.Now().UTC(), Spec: d.Spec}}

@@ -17,7 +17,7 @@ func TestCheckRoom(t *testing.T) {
 	s := recordstest.ThreeCopies()
 	s.States["vm"] = registry.State{Memory: 512 << 20}
 	for host := range s.Alive {
-		s.Alive[host] = registry.Alive{Free: 960 << 20, Reserves: true}
+		s.Alive[host] = registry.Alive{Free: 960 << 20}
 	}
 	if err := checkRoom(s, client.VM{Spec: client.Spec{Memory: 512 << 20}}); err != nil {
 		t.Error(err)

@@ -143,8 +143,8 @@ func (ed *Editor) changeCards(ctx context.Context, s *registry.Snapshot, v *clie
 	}
 	if off {
 		specs.AssignTap(s, v)
-	} else if err := specs.KeepTap(s, v, was); err != nil {
-		return err
+	} else {
+		specs.KeepTap(v, was)
 	}
 	if err := specs.CheckCards(s, *v); err != nil {
 		return err
