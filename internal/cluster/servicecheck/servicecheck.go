@@ -74,6 +74,23 @@ func Run(ctx context.Context, c vmspec.ServiceCheck, dial Dial) error {
 	return runOver(ctx, "tcp", c, dial)
 }
 
+// RunFromLowPort is Run for a Dial that uses privileged ports. Some DNS servers ignore datagrams from those, as Knot Resolver does.
+// So if a datagram has no answer after half the time, an answer over TCP counts too.
+func RunFromLowPort(ctx context.Context, c vmspec.ServiceCheck, dial Dial) error {
+	if c.Protocol != vmspec.DNS {
+		return Run(ctx, c, dial)
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	overTCP := make(chan error, 1)
+	second := time.AfterFunc(c.Timeout/2, func() { overTCP <- runOver(ctx, "tcp", c, dial) })
+	err := Run(ctx, c, dial)
+	if !second.Stop() && errors.Is(err, ErrSilent) && <-overTCP == nil {
+		return nil
+	}
+	return err
+}
+
 func runOver(ctx context.Context, network string, c vmspec.ServiceCheck, dial Dial) error {
 	conn, err := dial(ctx, network)
 	if err != nil {

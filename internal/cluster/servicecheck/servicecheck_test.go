@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
@@ -196,5 +198,32 @@ func TestTruncatedDNS(t *testing.T) {
 	})
 	if err != nil || !slices.Equal(asked, []string{"udp", "tcp"}) {
 		t.Error(asked, err)
+	}
+}
+
+// From a low port, an answer over TCP counts if datagrams are ignored. A server that ignores both fails.
+func TestDNSFromLowPort(t *testing.T) {
+	c, _ := vmspec.ParseCheck("dns,query=example.org,expect=192.0.2.1")
+	for answersOver, want := range map[string]error{"udp": nil, "tcp": nil, "neither": ErrSilent} {
+		synctest.Test(t, func(t *testing.T) {
+			err := RunFromLowPort(t.Context(), c, func(_ context.Context, network string) (net.Conn, error) {
+				conn, server := net.Pipe()
+				go func() {
+					query := make([]byte, 512)
+					switch n, _ := server.Read(query); {
+					case network != answersOver:
+					case network == "udp":
+						_, _ = server.Write(answerDNS(query[:n]))
+					default:
+						answer := answerDNS(query[2:n])
+						_, _ = server.Write(append([]byte{0, byte(len(answer))}, answer...))
+					}
+				}()
+				return conn, nil
+			})
+			if !errors.Is(err, want) {
+				t.Errorf("with answers over %s: %v", answersOver, err)
+			}
+		})
 	}
 }

@@ -77,18 +77,18 @@ func (f *Firewall) answers(card event.DeviceID, p packet, now ft.Time) bool {
 	if e == nil || p.kind == echoRequest || p.flags&(syn|ack) == syn {
 		return false
 	}
-	e.ended |= endedBy(p, byPeer)
+	e.ended |= endedBy(p, byPeer, byReset)
 	f.table.move(e, e.stateAfterAnswer(), now)
 	return true
 }
 
-// endedBy returns which directions of a connection a packet from one side ends.
-func endedBy(p packet, sender sides) sides {
+// endedBy returns what a packet ends: ifClosed for a FIN, and ifReset for an RST.
+func endedBy(p packet, ifClosed, ifReset sides) sides {
 	switch {
 	case p.flags&rst != 0:
-		return byBoth
+		return ifReset
 	case p.flags&fin != 0:
-		return sender
+		return ifClosed
 	}
 	return 0
 }
@@ -107,14 +107,14 @@ func (f *Firewall) Sent(card event.DeviceID, frame []byte, now ft.Time) {
 			f.table.add(id, now)
 		}
 	case p.flags&(fin|rst) != 0:
-		e.ended |= endedBy(p, byGuest)
+		e.ended |= endedBy(p, byGuest, byBoth)
 		f.table.move(e, e.stateAfterAnswer(), now)
 	case p.flags&(syn|ack) == syn:
 		e.ended = 0
 		f.table.move(e, brief, now)
-	case e.ended == byBoth && p.hasData: // somebody has forged a reset
-		e.ended = 0
-		f.table.move(e, open, now)
+	case e.ended&byReset != 0 && p.hasData: // the guest has not believed the reset
+		e.ended &^= byReset
+		f.table.move(e, e.stateAfterAnswer(), now)
 	default:
 		f.table.move(e, e.state, now)
 	}

@@ -228,6 +228,32 @@ func TestRulesKeepOwnConnections(t *testing.T) {
 	}
 }
 
+// A connection that both sides have closed is forgotten, also if the guest repeats a lost segment after that.
+func TestClosedStaysClosed(t *testing.T) {
+	b := newBench(t)
+	b.sends(v4.out(tcp, ports(40000, 25, syn, "")))
+	b.gets("the handshake", v4.in(tcp, ports(25, 40000, syn|ack, "")), true)
+	b.gets("the peer's close", v4.in(tcp, ports(25, 40000, fin|ack, "")), true)
+	b.sends(v4.out(tcp, ports(40000, 25, fin|ack, "")))
+	b.sends(v4.out(tcp, ports(40000, 25, ack, "lost")))
+	b.gets("its acknowledgement", v4.in(tcp, ports(25, 40000, ack, "")), true)
+	b.now += 3600 * ft.Second
+	b.allow("tcp:443")
+	b.gets("a packet an hour later", v4.in(tcp, ports(25, 40000, ack, "")), false)
+}
+
+// A backup that has connections which its primary has forgotten makes room for the new ones.
+func TestBackupMakesRoom(t *testing.T) {
+	b := newBench(t, "tcp:443")
+	for port := range uint16(limits[brief].size + 1) {
+		b.table = table{}
+		b.sends(v4.out(tcp, ports(port, 25, syn, "")))
+	}
+	b.failOver()
+	b.gets("the newest", v4.in(tcp, ports(25, uint16(limits[brief].size), syn|ack, "")), true)
+	b.gets("the oldest", v4.in(tcp, ports(25, 0, syn|ack, "")), false)
+}
+
 // Without rules, a guest's clients cost no entries, and all frames pass.
 func TestNoRules(t *testing.T) {
 	b := newBench(t)

@@ -94,8 +94,11 @@ func (f *Firewall) Apply(update []byte, now ft.Time) error {
 	}
 	for c := range slices.Chunk(update[1:], changeLen) {
 		s := state(c[changeLen-1])
-		if s > gone || s < gone && f.table.isFull(s) {
+		if s > gone {
 			return errUpdate
+		}
+		if s < gone && f.table.isFull(s) { // a primary of release 0.11 forgets its connections with its last rule, and does not say so
+			f.table.set(oldest(f.table.queues[s]).flow, gone, now)
 		}
 		f.table.set(flow{c[0], c[1], [16]byte(c[2:]), [16]byte(c[18:]), [2]byte(c[34:]), [2]byte(c[36:])}, s, now)
 	}

@@ -56,13 +56,14 @@ var limits = [gone]struct {
 	open:       {65536, 5 * 24 * 3600 * ft.Second},
 }
 
-// sides is a set of the two ends of a connection.
+// sides is a set of those that have ended a connection.
 type sides uint8
 
 const (
 	byGuest sides = 1 << iota
 	byPeer
-	byBoth = byGuest | byPeer
+	byReset // from outside, where anybody may have forged it
+	byBoth  = byGuest | byPeer
 )
 
 type entry struct {
@@ -77,7 +78,7 @@ func (e *entry) stateAfterAnswer() state {
 	switch {
 	case e.protocol != tcp:
 		return answered
-	case e.ended == byBoth:
+	case e.ended == byBoth, e.ended&byReset != 0:
 		return brief
 	case e.ended != 0, e.state == halfClosed:
 		return halfClosed

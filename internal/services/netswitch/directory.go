@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"slices"
 	"strings"
 
 	"golang.org/x/net/dns/dnsmessage"
@@ -82,7 +81,8 @@ func NameServers(file string) (list []string) {
 type query struct {
 	header dnsmessage.Header
 	dnsmessage.Question
-	edns bool // it has an OPT record
+	edns   bool // it has an OPT record
+	dnssec bool // that record has the DO bit, which a reply repeats (RFC 3225 §3)
 }
 
 func parseQuery(message []byte) (q query, ok bool) {
@@ -98,7 +98,11 @@ func parseQuery(message []byte) (q query, ok bool) {
 	q = query{header: h, Question: question}
 	if p.SkipAllQuestions() == nil && p.SkipAllAnswers() == nil && p.SkipAllAuthorities() == nil {
 		records, _ := p.AllAdditionals() // a damaged section counts as none
-		q.edns = slices.ContainsFunc(records, func(r dnsmessage.Resource) bool { return r.Header.Type == dnsmessage.TypeOPT })
+		for _, r := range records {
+			if r.Header.Type == dnsmessage.TypeOPT {
+				q.edns, q.dnssec = true, r.Header.DNSSECAllowed()
+			}
+		}
 	}
 	return q, true
 }
@@ -121,7 +125,7 @@ func (q query) reply(code dnsmessage.RCode, addresses ...netip.Addr) []byte {
 	}
 	if q.edns { // RFC 6891 §6.1.1; without one, systemd-resolved stops using EDNS with this server
 		opt := dnsmessage.Resource{Body: &dnsmessage.OPTResource{}}
-		_ = opt.Header.SetEDNS0(ednsSize, dnsmessage.RCodeSuccess, false) // it never fails
+		_ = opt.Header.SetEDNS0(ednsSize, dnsmessage.RCodeSuccess, q.dnssec) // it never fails
 		m.Additionals = append(m.Additionals, opt)
 	}
 	packed, err := m.Pack()

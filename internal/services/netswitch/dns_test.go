@@ -78,13 +78,13 @@ func TestResolversInTurn(t *testing.T) {
 // The gateway's own answer has an OPT record if the query has one, and only then (RFC 6891 §6.1.1).
 func TestOwnAnswersWithEDNS(t *testing.T) {
 	opt := dnsmessage.Resource{Body: &dnsmessage.OPTResource{}}
-	if err := opt.Header.SetEDNS0(4096, dnsmessage.RCodeSuccess, false); err != nil {
+	if err := opt.Header.SetEDNS0(4096, dnsmessage.RCodeSuccess, true); err != nil {
 		t.Fatal(err)
 	}
 	for _, more := range [][]dnsmessage.Resource{nil, {opt}} {
 		got := lookUp(t, Config{Names: []Name{{"db.internal", guestIP}}}, "db.internal.", more...)
-		sameType := func(a, b dnsmessage.Resource) bool { return a.Header.Type == b.Header.Type }
-		if len(got.Answers) != 1 || !slices.EqualFunc(got.Additionals, more, sameType) {
+		alike := func(a, b dnsmessage.Resource) bool { return a.Header.Type == b.Header.Type && a.Header.DNSSECAllowed() }
+		if len(got.Answers) != 1 || !slices.EqualFunc(got.Additionals, more, alike) {
 			t.Errorf("with %v, the reply is %v", more, got)
 		}
 	}

@@ -39,7 +39,11 @@ func (l *realLAN) check(ctx context.Context, q probe.Question) (o probe.Outcome)
 	if q.Check.Protocol == vmspec.Command {
 		err = l.runCommand(ctx, q)
 	} else {
-		err = servicecheck.Run(ctx, q.Check.WithSecret(q.Secret), func(ctx context.Context, network string) (net.Conn, error) {
+		run := servicecheck.Run
+		if q.Firewalled {
+			run = servicecheck.RunFromLowPort
+		}
+		err = run(ctx, q.Check.WithSecret(q.Secret), func(ctx context.Context, network string) (net.Conn, error) {
 			return l.wayTo(q.Card).dial(ctx, network, q, netip.AddrPortFrom(q.Stations[0].IP, q.Check.Port))
 		})
 	}
