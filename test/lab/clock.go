@@ -22,7 +22,7 @@ import (
 
 // StepClock steps the wall clock of the processes that now run on a host, and returns a function that steps it back. Their monotonic
 // clock is not affected. All hosts share one kernel, and a time namespace can't shift the wall clock, so this changes each process's
-// own copy of the vDSO. Processes that start later, and the times of files, have the true time.
+// own copy of the vDSO. Processes that start later, and the times of files, have the true time. A second step replaces the first.
 func (l *Lab) StepClock(host string, by time.Duration) (back func()) {
 	l.T.Helper()
 	if runtime.GOARCH != "amd64" {
@@ -82,7 +82,8 @@ func stepProcess(pid int, by time.Duration) (restore func(), err error) {
 	code := steppedClock(int32(by.Seconds()))
 	place := int64(len(vdso) - len(code))
 	jump := binary.LittleEndian.AppendUint32([]byte{0xe9}, uint32(place-entry-5))
-	if err == nil && slices.Max(vdso[place:]) != 0 {
+	const withSeconds = 5 // the last bytes of the code, from its operand on
+	if err == nil && slices.Max(vdso[place:]) != 0 && !bytes.HasPrefix(vdso[place:], code[:len(code)-withSeconds]) {
 		err = errors.New("the vDSO has no room for another clock")
 	}
 	if err == nil {

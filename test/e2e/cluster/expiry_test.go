@@ -31,6 +31,6 @@ func TestExpiryWarnings(t *testing.T) {
 
 	l.StepClock("a", (3650-179)*day)
 	l.AwaitWarning("a", condition.CAExpiring, true)
-	l.StepClock("a", 100*day)
+	l.StepClock("a", (3650-79)*day)
 	l.AwaitWarning("a", condition.CAExpiring, false)
 }
