@@ -45,6 +45,30 @@ type NotifyTarget struct {
 	EverySeconds int64  `json:"every_seconds,omitempty"` // the heartbeat's period; 0: DefaultHeartbeat
 }
 
+// TargetKind says how a target is reached.
+type TargetKind int
+
+// The kinds of target.
+const (
+	NoTarget TargetKind = iota // it names no address, or those of several kinds
+	WebhookTarget
+	MailTarget
+	HeartbeatTarget
+)
+
+// Kind returns the kind whose fields are set.
+func (t NotifyTarget) Kind() TargetKind {
+	switch webhook, mail, heartbeat := t.Webhook != "", t.SMTP != "" || len(t.To) > 0 || t.From != "" || t.Password != "", t.Heartbeat != ""; {
+	case webhook && !mail && !heartbeat:
+		return WebhookTarget
+	case mail && !webhook && !heartbeat:
+		return MailTarget
+	case heartbeat && !webhook && !mail:
+		return HeartbeatTarget
+	}
+	return NoTarget
+}
+
 // Every returns the period of a heartbeat.
 func (t NotifyTarget) Every() time.Duration {
 	return cmp.Or(time.Duration(t.EverySeconds)*time.Second, DefaultHeartbeat)
@@ -71,9 +95,9 @@ func (t NotifyTarget) Server() (*url.URL, error) {
 
 // Check validates what an operator gave.
 func (t NotifyTarget) Check() error {
-	isMail := t.SMTP != "" || len(t.To) > 0 || t.From != "" || t.Password != ""
+	isMail := t.Kind() == MailTarget
 	switch {
-	case isMail == (t.Webhook != "" || t.Heartbeat != ""), t.Webhook != "" && t.Heartbeat != "":
+	case t.Kind() == NoTarget:
 		return errors.New("give either a webhook, or a mail server and recipients, or a heartbeat")
 	case isMail && (t.SMTP == "" || len(t.To) == 0 || len(t.To) > maxRecipients):
 		return fmt.Errorf("mail needs a server, and 1 to %d recipients", maxRecipients)

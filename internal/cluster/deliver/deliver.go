@@ -26,11 +26,14 @@ func Send(ctx context.Context, t client.NotifyTarget, m notify.Message) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	if t.Heartbeat != "" {
-		return sendHeartbeat(ctx, server)
-	}
-	if t.Webhook != "" {
+	switch t.Kind() {
+	case client.WebhookTarget:
 		return post(ctx, server, m)
+	case client.MailTarget:
+		return sendMail(ctx, server, t, m)
+	case client.HeartbeatTarget:
+		return sendHeartbeat(ctx, server)
+	default:
+		return errors.New("the target is neither a webhook, nor mail, nor a heartbeat: add it again")
 	}
-	return sendMail(ctx, server, t, m)
 }
