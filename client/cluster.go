@@ -36,6 +36,18 @@ func (c *Client) EvacuationGaps(ctx context.Context, host string, force bool) (l
 	return list, c.call(ctx, "GET", "/nodes/"+url.PathEscape(host)+"/evacuation-gaps?force="+strconv.FormatBool(force), nil, &list)
 }
 
+// Shift is a move of a VM's primary.
+type Shift struct {
+	VM   string `json:"vm"`
+	From string `json:"from"`
+	To   string `json:"to"`
+}
+
+// Rebalancing asks for the moves that would spread the primaries over the hosts, in their order.
+func (c *Client) Rebalancing(ctx context.Context) (list []Shift, err error) {
+	return list, c.call(ctx, "GET", "/cluster/rebalancing", nil, &list)
+}
+
 // InitRequest makes this host the first of a cluster.
 type InitRequest struct {
 	Name    string   `json:"name"`

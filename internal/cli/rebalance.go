@@ -7,29 +7,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster"
 )
 
 func clusterRebalance() *cobra.Command {
 	var dry bool
 	c := asking("rebalance", "Spread the primaries of protected VMs over the hosts", 0, 0, "no arguments", func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
-		daemon := a.client()
-		hosts, err := daemon.Nodes(ctx)
+		shifts, err := a.client().Rebalancing(ctx)
 		if err != nil {
 			return err
 		}
-		vms, err := daemon.VMs(ctx)
-		if err != nil {
-			return err
-		}
-		done, verb := []cluster.Shift{}, "would move"
+		done, verb := []client.Shift{}, "would move"
 		var failed error
-		for _, s := range cluster.Rebalance(placedVMs(vms, hosts)) {
+		for _, s := range shifts {
 			if !dry {
 				verb = "has moved"
 				fmt.Fprintf(c.ErrOrStderr(), "moving %s to %s\n", s.VM, s.To)
@@ -52,28 +45,8 @@ func clusterRebalance() *cobra.Command {
 		}))
 	})
 	c.Long = "Moves one VM after another, as tandem migrate does, until the hosts run about the same number of the primaries'\n" +
-		"CPUs. Connections stay open. Unprotected VMs stay where they are, and no VM moves to a cordoned host."
+		"CPUs. Connections stay open. Unprotected VMs stay where they are. No VM moves to a cordoned host,\n" +
+		"or against its labels, failure domains or anti-affinity groups."
 	c.Flags().BoolVar(&dry, "dry-run", false, "move nothing; only show the moves")
 	return c
-}
-
-// placedVMs lists the running VMs. A protected one may move to a backup's host, or to another that has room.
-func placedVMs(vms []client.VMInfo, hosts []client.NodeInfo) (list []cluster.Placed) {
-	for _, v := range vms {
-		if !v.Power || v.Primary == nil {
-			continue
-		}
-		p := cluster.Placed{VM: v.Name, CPUs: max(v.Spec.CPUs, 1), Primary: v.Primary.Node}
-		for _, h := range hosts {
-			switch {
-			case !v.IsPaired() || h.State != client.Up || h.Cordoned || h.Evacuation != "":
-			case slices.ContainsFunc(v.Backups(), func(b *client.CopyInfo) bool { return b.Node == h.Name }):
-				p.Targets = slices.Insert(p.Targets, 0, h.Name)
-			case h.Left >= v.Spec.Memory:
-				p.Targets = append(p.Targets, h.Name)
-			}
-		}
-		list = append(list, p)
-	}
-	return list
 }

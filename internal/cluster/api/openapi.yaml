@@ -545,6 +545,12 @@ paths:
         - {name: force, in: query, schema: {type: boolean}, description: Ask about a forced evacuation}
       responses:
         "200": {description: The VMs, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Gap"}}}}}
+  /v1/cluster/rebalancing:
+    get:
+      tags: [nodes]
+      summary: List the moves that would spread the primaries over the hosts
+      responses:
+        "200": {description: The moves in their order, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Shift"}}}}}
   /v1/vms:
     get:
       tags: [vms]

@@ -1029,6 +1029,14 @@
       properties:
         "name": {"type":"string"}
         "value": {"type":"string","description":"one line of at most 1024 bytes"}
+    Shift:
+      type: object
+      description: "Shift is a move of a VM's primary."
+      required: ["vm","from","to"]
+      properties:
+        "vm": {"type":"string"}
+        "from": {"type":"string"}
+        "to": {"type":"string"}
     ShutdownRequest:
       type: object
       description: "ShutdownRequest shuts guests down: all of the cluster for a power cut, or those that can't leave a host before its reboot."

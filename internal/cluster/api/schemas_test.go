@@ -41,7 +41,7 @@ var bodies = []any{
 	client.AddressAgent{}, client.Answer{}, client.Archive{}, client.ArchiveJob{}, client.ArchiveRequest{}, client.AttachRequest{},
 	client.AuditEntry{}, client.Backup{}, client.CertificateInfo{}, client.CloneRequest{}, client.ClusterOptions{}, client.CreateRequest{},
 	client.DeadRequest{}, client.DetachRequest{}, client.DiskMove{}, client.DiskMoveRequest{}, client.DiskUse{}, client.Event{},
-	client.FileVersion{}, client.Gap{}, client.Gone{}, Grant{}, client.GuestListing{}, client.History{}, client.ImageInfo{}, client.Imported{},
+	client.FileVersion{}, client.Gap{}, client.Shift{}, client.Gone{}, Grant{}, client.GuestListing{}, client.History{}, client.ImageInfo{}, client.Imported{},
 	client.Info{}, client.InitRequest{}, client.InsertRequest{}, client.JoinRequest{}, client.LinkRequest{}, client.MadeToken{},
 	client.MemoryRequest{}, client.Moment{}, client.MoveRequest{}, client.Mute{}, client.MuteRequest{}, client.NodeInfo{}, client.NodeChange{},
 	client.OnlyCopy{}, client.OutagesRequest{}, client.ProblemBody{}, client.PutBackReport{}, client.PutBackRequest{}, client.ReplicatedFile{},

@@ -71,6 +71,7 @@ func (n *Node) routes() (routes []api.Route) {
 		{Pattern: "PATCH /v1/nodes/{name}", Role: client.Operate, Inside: never, Do: retrying(api.NamedWithBody(n.hosts.Change))},
 		{Pattern: "DELETE /v1/nodes/{name}", Command: "cluster remove", Role: client.Admin, Do: retrying(api.NamedWithQuery(n.hosts.Remove))},
 		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: client.View, Do: api.NamedWithQuery(n.planner.EvacuationGaps)},
+		{Pattern: "GET /v1/cluster/rebalancing", Role: client.View, Do: api.Plain(n.planner.Rebalancing)},
 		{Pattern: "GET /v1/nodes/{name}/only-copies", Role: client.View, Do: api.Named(n.hosts.OnlyCopies)},
 		{Pattern: "GET /v1/audit", Role: client.Admin, Do: api.WithQuery(listAudit)},
 		{Pattern: "GET /v1/events", Role: client.View, Do: api.Plain(n.records.ClusterEvents)},

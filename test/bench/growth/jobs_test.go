@@ -130,7 +130,7 @@ var commands = []command{
 
 // linearRoutes answer with a list of something that grows. All other routes should be flat.
 var linearRoutes = []string{"/v1/vms", "/v1/here/vms", "/v1/nodes", "/v1/report", "/v1/metrics", "/v1/audit", "/v1/events", "/v1/tasks", "/v1/disks",
-	"/v1/images", "/v1/certificates", "/v1/cluster/backup", "/v1/nodes/{name}/evacuation-gaps", "/v1/nodes/{name}/only-copies",
+	"/v1/images", "/v1/certificates", "/v1/cluster/backup", "/v1/cluster/rebalancing", "/v1/nodes/{name}/evacuation-gaps", "/v1/nodes/{name}/only-copies",
 	"/v1/incidents", "/v1/vms/{name}/events", "/v1/vms/{name}/snapshots", "/v1/vms/{name}/archive"}
 
 // endlessRoutes answer only when something happens.
