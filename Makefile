@@ -6,7 +6,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := -trimpath -vet=off $(filter-out -trimpath -vet=off,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
-.PHONY: build hooked install demo picture reference examples help test test-all test-data test-share shares test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
+.PHONY: build hooked install demo picture reference examples help test test-all test-data test-share shares test-waiting test-computing data-waiting data-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
 .PHONY: trial evidence bench licences packages release reproducible provider provider-install provider-check tools
 
 # What the program says of its source. A source without git has no commit or date.
@@ -90,11 +90,17 @@ test test-all: tools build $(GOTESTSUM)
 		cat $(RESULTS)/not-done 2>/dev/null; $(RETRIES); exit $$status
 
 # These long tests guard what was acknowledged, and the messages that say when it is in danger.
-DATA_TESTS = ^Test(PowerCut|InterruptedChanges|ReplicatedLive|ReplicatedCopies|Notifications|ChecksAndMutes)$$$$
-test-data: tools build $(GOTESTSUM) ## the race detector, and the long tests of power cuts, interrupted changes and notifications
-	$(MAKE) race
-	$(MAKE) e2e E2E_PACKAGES=./test/e2e/cluster E2E_TESTS='$(DATA_TESTS)' DEBIAN_NETWORK=
+DATA_TESTS = ^Test(PowerCut|InterruptedChanges|ReplicatedLive|ReplicatedCopies|Notifications|ChecksAndMutes|Matrix|OneCommand)$$$$
+test-data: tools build $(GOTESTSUM) ## the race detector, the daemons' largest simulations, and the long tests of power cuts, interrupted changes and notifications
+	$(MAKE) --no-print-directory -j2 data-waiting data-computing
 	@$(RETRIES)
+
+data-waiting:
+	MAKEFLAGS= $(MAKE) race
+	MAKEFLAGS= $(MAKE) e2e E2E_PACKAGES=./test/e2e/cluster E2E_TESTS='$(DATA_TESTS)' DEBIAN_NETWORK=
+
+data-computing:
+	nice $(GOTEST) -- -timeout 60m -run '$(DATA_TESTS)' ./test/emergency ./test/truth ./test/twoservers
 
 # The other long tests take turns, by the day of the last commit in UTC. So a commit always gets the same share.
 SHARES = test/shares.sh '$(subst $$$$,$$,$(DATA_TESTS))'
@@ -108,7 +114,7 @@ test-share: tools shares ## the share of the long tests whose turn it is, or the
 	@$(RETRIES)
 
 # The compiler is a sixth faster with less garbage collection. The end-to-end tests keep the default.
-build vet lint race unit-concurrent unit-plain arm64 provider-check: export GOGC = 400
+build vet lint race unit-concurrent unit-plain data-computing arm64 provider-check: export GOGC = 400
 
 test-waiting:
 	MAKEFLAGS= $(MAKE) $(if $(SHORT),unit-concurrent,race) e2e

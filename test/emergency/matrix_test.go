@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/volume"
@@ -32,6 +33,7 @@ var plan = matrix.Plan{Mishaps: matrix.Names(mishaps), Gaps: []matrix.Gap{
 
 // The operator gets the service back after each mishap, with each kind of card, disk and cluster.
 func TestMatrix(t *testing.T) {
+	tier.Long(t)
 	matrix.Run(t, plan, func(t *testing.T, c matrix.Case) {
 		simulate(t, c.Setup, func(w *world) {
 			w.play(strings.ReplaceAll(mishaps[c.Mishap], "L", w.servers()[len(w.servers())-1]) + "; reunite")

@@ -25,6 +25,7 @@ func playAll(t *testing.T, scenarios map[string]string) {
 
 // Any server with a whole disk can continue, whatever has become of its vote, its log and its certificate.
 func TestOneCommand(t *testing.T) {
+	tier.Long(t)
 	playAll(t, map[string]string{
 		"it has no vote":            "reboot b; 5s; off b; 3s; off a; on b; rescue b; serving b; reunite; set-aside 1 0",
 		"it is in maintenance":      "evacuate a b; 30s; off a; rescue b; serving b; reunite",

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/nic"
 	"tandem/test/matrix"
@@ -32,6 +33,7 @@ var plan = matrix.Plan{Mishaps: matrix.Names(mishaps), Gaps: []matrix.Gap{
 
 // The rules hold for each kind of card, disk and cluster.
 func TestMatrix(t *testing.T) {
+	tier.Long(t)
 	matrix.Run(t, plan, func(t *testing.T, c matrix.Case) {
 		site := strings.ReplaceAll(c.Setup.String(), ",", " ")
 		if c.Mishap == "port" { // otherwise the fault would cost two servers their quorum, and with it the status

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/volume"
@@ -82,6 +83,7 @@ var plan = matrix.Plan{Mishaps: matrix.Names(mishaps), Gaps: []matrix.Gap{
 
 // Each kind of card and disk goes through each mishap while no witness votes. Afterwards everything is repaired, and both VMs recover.
 func TestMatrix(t *testing.T) {
+	tier.Long(t)
 	matrix.Run(t, plan, func(t *testing.T, c matrix.Case) {
 		simulate(t, c.Setup, func(w *world) {
 			if w.play("vms; 10s"); c.Shape == registry.Witnessed {
