@@ -39,7 +39,7 @@ func TestDamageIsNoticed(t *testing.T) {
 				r.saved(2)
 				r.must(harm(slices.Max(r.objects(pattern))))
 				r.line.down.Store(true) // or the damage might be gone before the test sees it
-				r.await(pattern+" was "+how, func(p Progress) bool { return p.Damage != nil && !p.Current && p.Saved < r.now })
+				r.await(pattern+" was "+how, func(p Progress) bool { return p.Damage != nil && !p.Current && p.Saved < r.clock() })
 				if r.line.down.Store(false); pattern != "config" {
 					r.saved(3)
 					r.newestBaseHasDisk()

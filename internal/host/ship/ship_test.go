@@ -46,6 +46,12 @@ type primary struct {
 
 func (p *primary) Policy() Policy { return Policy{Compare: history.Millis(p.compare.Load())} }
 
+func (p *primary) clock() history.Millis {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.now
+}
+
 func (p *primary) Notice(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
