@@ -55,6 +55,7 @@ type Checks struct {
 	resting  bool
 	period   busyPeriod
 	holders  int
+	left     int64     // see leftAt; 0 once the disk is written again
 	gaps     bool      // data may lack checksums
 	unquiet  time.Time // when a change by another program was last seen
 	seen     int64     // the stamp at that time
@@ -104,6 +105,7 @@ func (c *Checks) attach() error {
 	t.ahead = t.stored.sized(len(t.stored))
 	c.mu.Lock()
 	c.intents, c.apart, c.resting, c.gaps = t, apart, false, c.gaps || !t.sums.complete
+	c.left = modified
 	c.findings.doubtAll()
 	c.mu.Unlock()
 	f.sums.file = t.sums.file
@@ -156,19 +158,33 @@ func (c *Checks) Hold() (release func()) {
 		defer c.locks.unlock(c.locks.lockAll())
 		c.acceptForeign()
 	}
-	add := func(n int) {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.holders += n
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.holders++
+	return c.release
+}
+
+// release ends a hold. After the last one, the exact stamp tells another program's write from ours, however soon it follows.
+func (c *Checks) release() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.holders--; c.holders == 0 && c.file.hasExactStamp() {
+		_, c.left, _ = c.file.stamp() // it is 0 after an error, and the busy period decides
 	}
-	add(1)
-	return func() { add(-1) }
+}
+
+// leftAt returns the stamp that a disk without holders must still have, or 0 if that is not known. It is called with c.mu held.
+func (c *Checks) leftAt() int64 {
+	if c.holders > 0 || !c.file.hasExactStamp() {
+		return 0
+	}
+	return c.left
 }
 
 // foreign reports whether another program has changed the disk while no client held it, and returns the disk's stamp then.
 func (c *Checks) foreign() (modified int64, is bool) {
 	c.mu.Lock()
-	resting, period, exempt := c.resting, c.period, c.holders > 0 || c.intents == nil
+	resting, period, left, exempt := c.resting, c.period, c.leftAt(), c.holders > 0 || c.intents == nil
 	c.mu.Unlock()
 	if exempt || !resting && c.file.device { // a device counts our own writes too
 		return 0, false
@@ -176,6 +192,9 @@ func (c *Checks) foreign() (modified int64, is bool) {
 	_, modified, err := c.file.stamp()
 	if resting {
 		return modified, err == nil && modified != period.Rested
+	}
+	if left != 0 {
+		return modified, err == nil && modified != left
 	}
 	period.Rested = 0 // the disk was written since, so that is the stamp of a backup
 	return modified, err == nil && !period.explains(c.file, modified)
@@ -189,7 +208,7 @@ func (c *Checks) acceptForeign() {
 	}
 	c.mu.Lock()
 	c.isQuiet(modified, time.Now())
-	c.gaps, c.resting = true, false
+	c.gaps, c.resting, c.left = true, false, 0
 	c.findings.doubtAll()
 	c.mu.Unlock()
 	if c.file.sums.forgetAll() != nil || c.rest() != nil {
@@ -339,7 +358,7 @@ func (c *Checks) announce(off, n uint64) error {
 		}
 	}
 	t.mu.Unlock()
-	c.resting = false
+	c.resting, c.left = false, 0
 	apart := c.apart
 	c.mu.Unlock()
 	if noted || apart && c.file.sums.unused() {
@@ -444,7 +463,7 @@ func (c *Checks) comeToRest() {
 // rest makes the data and its checksums durable, and records the disk's stamp. It is called with all ranges locked.
 func (c *Checks) rest() error {
 	c.mu.Lock()
-	t, resting := c.intents, c.resting
+	t, resting, left := c.intents, c.resting, c.leftAt()
 	c.mu.Unlock()
 	if t == nil || resting || c.file.sums.unused() {
 		return nil
@@ -453,6 +472,9 @@ func (c *Checks) rest() error {
 		return err
 	}
 	_, modified, err := c.file.stamp()
+	if err == nil && left != 0 && modified != left { // another program has begun to write during the sync
+		err = ErrChanging
+	}
 	if err == nil {
 		err = c.file.sums.finish(modified)
 	}

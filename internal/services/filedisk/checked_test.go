@@ -110,3 +110,24 @@ func TestEraseWithoutHoles(t *testing.T) {
 		t.Error("the wrong checksums are left")
 	}
 }
+
+// Another program's write is no damage, however soon it follows the last client's, and also if the disk is just coming to rest.
+func TestForeignWriteRightAfterOurs(t *testing.T) {
+	for _, rests := range []bool{false, true} {
+		path, sector := filepath.Join(t.TempDir(), "disk.raw"), bytes.Repeat([]byte{1}, SectorSize)
+		succeed(t, os.WriteFile(path, make([]byte, SectorSize), 0o600))
+		f, err := OpenFile(path, Options{})
+		succeed(t, err)
+		c := f.KeepChecksums(path, nil, time.Time{})
+		release := c.Hold()
+		succeed(t, f.WriteAt(sector, 0))
+		release()
+		ours, err := os.Stat(path)
+		succeed(t, errors.Join(err, os.WriteFile(path, make([]byte, SectorSize), 0o600)))
+		succeed(t, os.Chtimes(path, time.Time{}, ours.ModTime().Add(time.Microsecond)))
+		if rests && c.rest() == nil {
+			t.Error("the disk rests with a stamp that is not ours")
+		}
+		succeed(t, errors.Join(f.ReadAt(sector, 0), f.Close()))
+	}
+}

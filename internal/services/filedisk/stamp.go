@@ -40,6 +40,9 @@ func (f *File) stamp() (inode uint64, modified int64, err error) {
 	return st.Ino, st.Mtim.Nano(), err
 }
 
+// hasExactStamp reports whether the stamp changes during a write. That of a device or a server changes when the cached data reaches it.
+func (f *File) hasExactStamp() bool { return !f.device && f.system != remote }
+
 // A device's stamp has the count of written sectors in its low bits. The others tell since when the kernel has counted.
 const countBits = 40
 
