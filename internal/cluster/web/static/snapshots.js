@@ -86,7 +86,7 @@ export function deletedCard() {
   const element = h("section", { class: "card", id: "deleted-vms", hidden: true });
   const names = watch(() => "/deleted-vms", { stale: (kind, m) => ["gone", "added"].includes(kind) || (kind === "event" && m.vm && !state.vms.has(m.vm)), every: () => later });
   function draw() {
-    const list = (names.value || []).filter((name) => !state.vms.has(name));
+    const list = (names.value || []).filter((name) => state.loaded && !state.vms.has(name));
     element.hidden = !list.length;
     put(element, h("h2", {}, "Snapshots of deleted VMs"), h("p", { class: "actions" }, list.map((name) => h("a", { href: "#/vm/" + encodeURIComponent(name), "data-key": name }, name))));
   }
