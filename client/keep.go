@@ -24,7 +24,7 @@ func Keeping(ctx context.Context, fields ...string) context.Context {
 // target of another kind, and never takes a password to another mail server.
 func (t *NotifyTarget) Keep(old NotifyTarget, fields []string) {
 	kept := func(field string) bool { return slices.Contains(fields, field) }
-	isMail := t.SMTP != "" || len(t.To) > 0 || t.From != "" || t.Password != ""
+	isMail := t.namesMail()
 	unnamed := !isMail && t.Webhook == "" && t.Heartbeat == ""
 	keep(&t.Webhook, old.Webhook, unnamed && kept("webhook"))
 	keep(&t.Heartbeat, old.Heartbeat, unnamed && kept("heartbeat"))

@@ -58,7 +58,7 @@ const (
 
 // Kind returns the kind whose fields are set.
 func (t NotifyTarget) Kind() TargetKind {
-	switch webhook, mail, heartbeat := t.Webhook != "", t.SMTP != "" || len(t.To) > 0 || t.From != "" || t.Password != "", t.Heartbeat != ""; {
+	switch webhook, mail, heartbeat := t.Webhook != "", t.namesMail(), t.Heartbeat != ""; {
 	case webhook && !mail && !heartbeat:
 		return WebhookTarget
 	case mail && !webhook && !heartbeat:
@@ -67,6 +67,10 @@ func (t NotifyTarget) Kind() TargetKind {
 		return HeartbeatTarget
 	}
 	return NoTarget
+}
+
+func (t NotifyTarget) namesMail() bool {
+	return t.SMTP != "" || len(t.To) > 0 || t.From != "" || t.Password != ""
 }
 
 // Every returns the period of a heartbeat.
