@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"tandem/internal/cluster/fork"
-	"tandem/internal/cluster/split"
+	"tandem/internal/cluster/fork/splitbrain"
 )
 
-// This file does what packages node/forks and node/member do, one action at a time.
+// This file does what packages node/forkcontroller and node/member do, one action at a time.
 
 type phase int
 
@@ -32,7 +32,7 @@ type daemon struct {
 	since   time.Time
 	alone   *fork.Fork
 	starter []fork.Action // of the goroutine that starts the member
-	request []fork.Action // of a request or a roll call
+	request []fork.Action // of a request or a peer query
 	backup  bool          // it has saved its records in order to give way
 }
 
@@ -109,7 +109,7 @@ func (w *world) startMember(m *machine) {
 		if m.member == 0 {
 			m.member = w.next()
 		}
-		m.log.seats = []split.Seat{{ID: m.member, Name: m.name, Votes: true}}
+		m.log.seats = []splitbrain.Seat{{ID: m.member, Name: m.name, Votes: true}}
 		w.note("%s is the only voter", m.name)
 	case isLeftOut && m.member == 0:
 		w.admit(o, m)

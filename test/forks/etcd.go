@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"tandem/internal/cluster/split"
+	"tandem/internal/cluster/fork/splitbrain"
 )
 
 // This file models etcd: members that list each other and have a majority share the newest of their logs.
@@ -16,7 +16,7 @@ func (m *machine) runsMember() bool {
 }
 
 func (m *machine) lists(o *machine) bool {
-	return slices.ContainsFunc(m.log.seats, func(s split.Seat) bool { return s.ID == o.member })
+	return slices.ContainsFunc(m.log.seats, func(s splitbrain.Seat) bool { return s.ID == o.member })
 }
 
 // quorum returns the members with which a member can commit, or nil.
@@ -78,7 +78,7 @@ func (w *world) admit(by, m *machine) {
 	w.note("%s gets a new member from %s", m.name, by.name)
 	m.member = w.next()
 	w.commit(by, func(r *records) {
-		r.seats = append(slices.DeleteFunc(slices.Clone(r.seats), func(s split.Seat) bool { return s.Name == m.name }), split.Seat{ID: m.member, Name: m.name, Votes: true})
+		r.seats = append(slices.DeleteFunc(slices.Clone(r.seats), func(s splitbrain.Seat) bool { return s.Name == m.name }), splitbrain.Seat{ID: m.member, Name: m.name, Votes: true})
 	})
 	m.log, m.seats, m.promise = by.log, by.log.seats, false
 }

@@ -19,8 +19,8 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/fork"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 )
 
 const (
@@ -34,9 +34,9 @@ var definition = client.VM{Name: vm, Power: true, FT: true, Spec: client.Spec{Di
 
 // records is what a member of etcd has. A value is never changed in place.
 type records struct {
-	history  split.History
+	history  splitbrain.History
 	revision int64
-	seats    []split.Seat
+	seats    []splitbrain.Seat
 	claim    registry.Claim
 	forks    []registry.Fork
 	dead     []string
@@ -52,8 +52,8 @@ type machine struct {
 	member  uint64 // 0 without a log
 	log     records
 	dump    *records
-	history split.History
-	seats   []split.Seat
+	history splitbrain.History
+	seats   []splitbrain.Seat
 	saved   []byte
 	disk    disk
 
@@ -104,10 +104,10 @@ func Run(seed uint64) (Counts, error) {
 
 func newWorld(seed uint64) *world {
 	w := &world{rand: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1e9, 0), hasPulses: seed%4 < 2}
-	first := records{history: split.History{Cluster: "c", Generation: 1}, revision: 1, claim: registry.Claim{Epoch: 1, Owner: "first", Node: "a"}}
+	first := records{history: splitbrain.History{Cluster: "c", Generation: 1}, revision: 1, claim: registry.Claim{Epoch: 1, Owner: "first", Node: "a"}}
 	for _, name := range []string{"a", "b", "w"}[:2+seed%2] {
 		w.machines = append(w.machines, &machine{name: name, member: w.next(), history: first.history, saved: []byte("{}")})
-		first.seats = append(first.seats, split.Seat{ID: w.serial, Name: name, Votes: true})
+		first.seats = append(first.seats, splitbrain.Seat{ID: w.serial, Name: name, Votes: true})
 	}
 	for _, m := range w.machines {
 		m.log, m.dump, m.seats, m.disk = first, &first, first.seats, disk{mark: first.claim, writes: map[uint64]bool{}}
@@ -243,7 +243,7 @@ func (w *world) snapshot(r records) *registry.Snapshot {
 
 // sight is what a server's daemon sees.
 func (w *world) sight(m *machine) fork.Sight {
-	s := fork.Sight{Now: w.now, Self: w.standing(m), Since: m.daemon.since, Seated: true, Quorum: w.isConnected(m), Records: w.snapshot(*m.dump)}
+	s := fork.Sight{Now: w.now, Self: w.peerState(m), Since: m.daemon.since, Seated: true, Quorum: w.isConnected(m), Records: w.snapshot(*m.dump)}
 	if s.Quorum {
 		s.Records = w.snapshot(m.log)
 	}
@@ -256,8 +256,8 @@ func (w *world) sight(m *machine) fork.Sight {
 	return s
 }
 
-func (w *world) standing(m *machine) split.Standing {
-	s := split.Standing{Name: m.name, Witness: m.name == "w", History: m.history, Member: m.member, Seats: m.seats, Running: m.runsMember(), Quorum: w.isConnected(m)}
+func (w *world) peerState(m *machine) splitbrain.PeerState {
+	s := splitbrain.PeerState{Name: m.name, Witness: m.name == "w", History: m.history, Member: m.member, Seats: m.seats, Running: m.runsMember(), Quorum: w.isConnected(m)}
 	if m.dump.history.Compare(m.history) == 0 && !s.Witness {
 		s.Revision = m.dump.revision
 	}
@@ -265,14 +265,14 @@ func (w *world) standing(m *machine) split.Standing {
 		s.Revision, s.Seats = m.log.revision, m.log.seats
 	}
 	if !s.Witness {
-		s.VMs = []split.VM{{Name: vm, Owner: m.dump.claim.Owner, Wanted: true, Runs: m.copy != nil && m.copy.primary}}
+		s.VMs = []splitbrain.VM{{Name: vm, Owner: m.dump.claim.Owner, Wanted: true, Runs: m.copy != nil && m.copy.primary}}
 	}
 	return s
 }
 
-func (w *world) report(to, m *machine) *split.Report {
+func (w *world) report(to, m *machine) *splitbrain.Report {
 	if m == to || !reaches(to, m) || m.daemon == nil && m.name != "w" {
 		return nil
 	}
-	return &split.Report{Standing: w.standing(m)}
+	return &splitbrain.Report{PeerState: w.peerState(m)}
 }

@@ -17,7 +17,7 @@ var ofControls = []mutant{
 		"!sv.snapshot.Noted.SilencesVM(i.Name, sv.now)", "true", "./test/truth", "TestAutomaticActions/work_poweroff", ""},
 	{"control: a server is fenced although it serves on the LAN", "internal/cluster/tiebreak/tiebreak.go",
 		"s.hear(sight.Echo)", "", "./test/twoservers", "TestFencing/both_stay", ""},
-	{"control: a server is fenced because its daemon is stopped", "internal/cluster/node/ties/peer.go",
+	{"control: a server is fenced because its daemon is stopped", "internal/cluster/node/tiebreakcontroller/peer.go",
 		"Silent: !isSignOfLife(err)", "Silent: true", "./test/twoservers", "TestFenceDevices/kernel_answers", ""},
 	{"control: a VM reaches another VM's claim", "internal/cluster/etcd/authorize.go",
 		" && (vm == AnyVM || name == string(vm))", "", "./internal/cluster/etcd", "TestVMRights", ""},

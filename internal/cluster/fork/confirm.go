@@ -13,8 +13,8 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/split"
 	"tandem/internal/host/control"
 )
 
@@ -50,7 +50,7 @@ func (m *Machine) Confirm(s Sight, c Confirmation) (Verdict, error) {
 	v, err := m.Assess(s, c)
 	for _, p := range s.Peers {
 		if p.Report != nil {
-			m.noteLatest([]split.Report{*p.Report})
+			m.noteLatest([]splitbrain.Report{*p.Report})
 		}
 	}
 	switch {

@@ -4,12 +4,12 @@
 //
 // A Machine is a state machine. Each call tells it what the host sees (Sight), and returns the actions that follow. The caller
 // stores Saved.Fork before each action, carries the actions out in order until one fails, and reports each outcome to Done. A Machine
-// starts no goroutine, reads no clock and opens no file. Package node/forks runs it in the daemon, and test/forks runs it with
-// a crash between any two actions. Package split orders the histories.
+// starts no goroutine, reads no clock and opens no file. Package node/forkcontroller runs it in the daemon, and test/forks runs it with
+// a crash between any two actions. Package splitbrain orders the histories.
 //
 // # Starting a VM
 //
-// After each start of its member of etcd, a server boots no VM until a roll call has allowed that (MayStart). So a server that was
+// After each start of its member of etcd, a server boots no VM until a peer query has allowed that (MayStart). So a server that was
 // away learns of a later history before it acts on old records. If no server of that history can be reached, only an operator's
 // confirmation or a fence device keeps the VM from running twice.
 //
@@ -29,7 +29,7 @@
 //
 // A machine in an earlier history saves its records as a cluster backup, then discards its log, and only then takes the later
 // history's certificate and name. So no record is lost. No crash revives the old history, because a machine without a log can only
-// wait for the others, and its next roll call repeats the step. The disks are not touched.
+// wait for the others, and its next peer query repeats the step. The disks are not touched.
 //
 // All this assumes that a machine which is confirmed to be off really is off, and that a drive keeps what was flushed to it.
 package fork
@@ -38,8 +38,8 @@ import (
 	"slices"
 	"time"
 
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 )
 
 // Saved is all that a Machine must remember through a crash.
@@ -78,12 +78,12 @@ type Machine struct {
 	saved Saved
 	began time.Time
 
-	starts       int             // counts the starts of the member
-	mayStart     bool            // a roll call has been made since the last of them
-	decision     split.Decision  // of the last roll call
-	doubt        *doubt          // a decision that has to be repeated
-	due          *split.Decision // waits for the member to stop
-	latest       split.History   // the latest that a machine of this cluster has reported
+	starts       int                  // counts the starts of the member
+	mayStart     bool                 // a peer query has been made since the last of them
+	decision     splitbrain.Decision  // of the last peer query
+	doubt        *doubt               // a decision that has to be repeated
+	due          *splitbrain.Decision // waits for the member to stop
+	latest       splitbrain.History   // the latest that a machine of this cluster has reported
 	askedRemoved time.Time
 
 	confirmed map[string]time.Time      // by machine: when it was confirmed to be off
@@ -102,14 +102,14 @@ func New(now time.Time, saved Saved) *Machine {
 // Saved returns what is to be stored. Its Fork must be on the drive before the next action.
 func (m *Machine) Saved() Saved { return m.saved }
 
-// Decision returns the outcome of the last roll call.
-func (m *Machine) Decision() split.Decision { return m.decision }
+// Decision returns the outcome of the last peer query.
+func (m *Machine) Decision() splitbrain.Decision { return m.decision }
 
-// MayStart reports whether a VM may boot on this server: a roll call has found no other history that runs the VM, or that has
+// MayStart reports whether a VM may boot on this server: a peer query has found no other history that runs the VM, or that has
 // a better right to run it.
 func (m *Machine) MayStart(vm string) bool { return m.mayStart && !m.decision.Holds(vm) }
 
-// Hold forbids all starts until the next roll call.
+// Hold forbids all starts until the next peer query.
 func (m *Machine) Hold() { m.starts, m.mayStart = m.starts+1, false }
 
 // Kind says what an Action does.
@@ -135,7 +135,7 @@ const (
 	Fill         // give the new member the copy of the records
 	BeginHistory // store the generation that Fork describes
 	RecordForks  // store a registry.Fork for each VM with replicated disks, see ForksOf
-	Publish      // copy the records to the drive, and answer roll calls with their history
+	Publish      // copy the records to the drive, and answer peer queries with their history
 	AdoptCA      // make this server's CA the cluster's, if only the lost servers have the key of that
 	MarkDead     // record that the servers in Fork.Off are dead
 	MarkDown     // end the other server's report, whose lease the restart of etcd has renewed
@@ -147,7 +147,7 @@ type Action struct {
 	VM, Token string
 	Keep      []string
 	Removed   bool
-	To        *split.Standing
+	To        *splitbrain.PeerState
 	Fork      *Fork
 
 	orders, finishes bool // once it is done, Fork is ordered, or is recorded

@@ -7,16 +7,16 @@ import (
 	"time"
 
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 	"tandem/internal/host/control"
 )
 
 // Sight is what a host sees at one moment.
 type Sight struct {
 	Now     time.Time
-	Self    split.Standing
+	Self    splitbrain.PeerState
 	Removed bool      // it has heard that it was removed
 	Since   time.Time // when its member was started; zero while that is stopped
 	Seated  bool      // the voters list that member
@@ -50,10 +50,10 @@ func (c Copy) isWaitingBackup() bool {
 // Peer has all signs of life of another machine.
 type Peer struct {
 	Name    string
-	Listens bool          // it accepts connections to its member of etcd
-	Report  *split.Report // its answer to a roll call, or nil
-	Pulses  bool          // it is heard on the clients' network
-	OnLAN   bool          // that, or a guest answers that it may be running
+	Listens bool               // it accepts connections to its member of etcd
+	Report  *splitbrain.Report // its answer to a peer query, or nil
+	Pulses  bool               // it is heard on the clients' network
+	OnLAN   bool               // that, or a guest answers that it may be running
 }
 
 // Copy returns this host's copy of a VM.
@@ -74,23 +74,23 @@ func (s Sight) peer(name string) Peer {
 }
 
 func (s Sight) hasSeat(name string) bool {
-	return slices.ContainsFunc(s.Self.Seats, func(at split.Seat) bool { return at.Name == name })
+	return slices.ContainsFunc(s.Self.Seats, func(at splitbrain.Seat) bool { return at.Name == name })
 }
 
 // members describes the members of etcd, given the machines that are confirmed to be off. It includes the servers that have no
 // known member, because they may have been given one since.
 func (s Sight) members(off []string) (list []cluster.Member) {
-	seats := slices.DeleteFunc(slices.Clone(s.Self.Seats), func(at split.Seat) bool { return at.Name == "" })
+	seats := slices.DeleteFunc(slices.Clone(s.Self.Seats), func(at splitbrain.Seat) bool { return at.Name == "" })
 	for _, h := range s.Records.Nodes {
 		if !h.Witness && h.Dead == "" && !s.hasSeat(h.Name) {
-			seats = append(seats, split.Seat{Name: h.Name})
+			seats = append(seats, splitbrain.Seat{Name: h.Name})
 		}
 	}
 	for _, at := range seats {
 		p := s.peer(at.Name)
 		m := cluster.Member{Name: at.Name, Votes: at.Votes, Answers: p.Listens, Confirmed: slices.Contains(off, at.Name), Excluded: at.Name == s.Self.Name && at.ID != s.Self.Member}
-		if r := p.Report; r != nil && r.Relation != split.Stranger {
-			m.Excluded = r.Relation != split.Known || s.Self.Excludes(r.Standing)
+		if r := p.Report; r != nil && r.Relation != splitbrain.Stranger {
+			m.Excluded = r.Relation != splitbrain.Known || s.Self.Excludes(r.PeerState)
 			m.Answers = !m.Excluded || !r.Witness // a witness runs no VMs, so it does no harm to name one that is up
 		}
 		list = append(list, m)

@@ -6,15 +6,15 @@ import (
 	"slices"
 	"time"
 
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/split"
 	"tandem/internal/host/control"
 )
 
-// This file has what happens around each start of the member: Stopped, perhaps a roll call, BeforeStart, and AfterStart.
+// This file has what happens around each start of the member: Stopped, perhaps a peer query, BeforeStart, and AfterStart.
 
-// Stopped takes the news that the member is about to be started. It reports whether a roll call must come before that. A member that
+// Stopped takes the news that the member is about to be started. It reports whether a peer query must come before that. A member that
 // has its log first starts without one, because claims may be waiting for its vote.
 func (m *Machine) Stopped(s Sight, first bool) (callsRoll bool) {
 	m.Hold()
@@ -44,7 +44,7 @@ func (m *Machine) Cancel() { m.ordered = nil }
 // Replace returns the actions for a server without a log that has never had other machines. It would found an empty cluster, so
 // it continues from its copy of the records instead.
 func (m *Machine) Replace(s Sight) []Action {
-	if m.ordered != nil || m.due == nil || m.due.Step != split.Stay {
+	if m.ordered != nil || m.due == nil || m.due.Step != splitbrain.Stay {
 		return nil
 	}
 	return s.becomeOnlyVoter(Fork{Cause: ByItself}, nil)
@@ -66,13 +66,13 @@ func (m *Machine) BeforeStart(s Sight) (actions []Action, _ *Fork) {
 	if due == nil {
 		return nil, nil
 	}
-	steps := map[split.Step][]Kind{
-		split.GiveWay:    {AskCertificate, SaveBackup, DiscardLog, TakeCertificate, Join},
-		split.RolledBack: {AskCertificate, SaveBackup, DiscardLog, TakeCertificate, Join},
-		split.Recertify:  {AskCertificate, TakeCertificate},
-		split.Follow:     {Follow},
+	steps := map[splitbrain.Step][]Kind{
+		splitbrain.GiveWay:    {AskCertificate, SaveBackup, DiscardLog, TakeCertificate, Join},
+		splitbrain.RolledBack: {AskCertificate, SaveBackup, DiscardLog, TakeCertificate, Join},
+		splitbrain.Recertify:  {AskCertificate, TakeCertificate},
+		splitbrain.Follow:     {Follow},
 	}
-	actions = []Action{{Kind: NoteRemoved, Removed: due.Step == split.Leave}}
+	actions = []Action{{Kind: NoteRemoved, Removed: due.Step == splitbrain.Leave}}
 	for _, kind := range steps[due.Step] {
 		actions = append(actions, Action{Kind: kind, To: &due.To})
 	}
@@ -105,7 +105,7 @@ func (m *Machine) AfterStart(s Sight) (actions []Action) {
 
 // becomeOnlyVoter returns the actions that order a fork. They follow the actions in before.
 func (s Sight) becomeOnlyVoter(f Fork, before []Action) []Action {
-	f.Unfilled = !slices.ContainsFunc(s.Self.Voters(), func(at split.Seat) bool { return at.ID == s.Self.Member })
+	f.Unfilled = !slices.ContainsFunc(s.Self.Voters(), func(at splitbrain.Seat) bool { return at.ID == s.Self.Member })
 	save, distrust := Action{Kind: SaveRecords}, s.distrust(f.Cause, before)
 	if distrust.Fork, distrust.orders = &f, true; f.Unfilled {
 		save.Fork = &f
@@ -131,7 +131,7 @@ func (s Sight) distrust(why Cause, before []Action) Action {
 
 // plan makes a history sort after all that this machine knows of, whatever the clocks say.
 func (m *Machine) plan(s Sight, f Fork) *Fork {
-	latest := slices.MaxFunc([]split.History{s.Self.History, m.latest}, split.History.Compare)
+	latest := slices.MaxFunc([]splitbrain.History{s.Self.History, m.latest}, splitbrain.History.Compare)
 	f.Above, f.Decided = latest.Generation, latest.Decided
 	if f.Cause != ByItself && f.Cause != OnDemand {
 		f.Decided = DecidedAfter(s.Now, latest.Decided)

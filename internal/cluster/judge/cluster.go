@@ -62,7 +62,7 @@ func (sv Survey) clusterConditions(v *View, voters []string) client.Conditions {
 	return list
 }
 
-// SplitRule finds a split brain that a server's roll call has shown. The report may be nil.
+// SplitRule finds a split brain that a server's peer query has shown. The report may be nil.
 func SplitRule(r *registry.Report) []condition.Finding {
 	if r == nil || r.Split == "" {
 		return nil

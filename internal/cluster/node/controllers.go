@@ -68,7 +68,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "view", Wakes: on(changed), Every: second, Vital: true, Pass: cs.connected(cs.confirmView)},
 		{Name: "times", Wakes: on(changed), Every: second, Pass: cs.connected(presence.NewFollower(n.local, n.records, n.peers).Keep)},
 		{Name: "voters", Wakes: on(&n.member.Connected), Every: second, Pass: observing(n.member.CheckVoters)},
-		{Name: "roll call", Wakes: on(&n.member.Connected), Every: second, Pass: n.forks.CallRoll},
+		{Name: "peer query", Wakes: on(&n.member.Connected), Every: second, Pass: n.forks.QueryPeers},
 		{Name: "room", Every: tick, Pass: observing(n.member.WatchRoom)},
 		{Name: "full drive", Every: second, Pass: observing(n.member.TellFull)},
 		{Name: "keyring", Wakes: on(changed), Every: second, Pass: n.member.SaveRecords},

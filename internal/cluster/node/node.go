@@ -62,7 +62,7 @@ import (
 	"tandem/internal/cluster/node/entrance"
 	"tandem/internal/cluster/node/evidence"
 	"tandem/internal/cluster/node/fencing"
-	"tandem/internal/cluster/node/forks"
+	"tandem/internal/cluster/node/forkcontroller"
 	"tandem/internal/cluster/node/hardware"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/hosts"
@@ -83,7 +83,7 @@ import (
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/status"
 	"tandem/internal/cluster/node/tasks"
-	"tandem/internal/cluster/node/ties"
+	"tandem/internal/cluster/node/tiebreakcontroller"
 	"tandem/internal/cluster/node/vms"
 )
 
@@ -108,7 +108,7 @@ type Node struct {
 	admitter  *member.Admitter
 	rotation  *member.Rotation
 	member    *member.Member
-	forks     *forks.Controller
+	forks     *forkcontroller.Controller
 	catalog   *snapshots.Catalog
 	transfer  *snapshots.Transfer
 	scheduler *snapshots.Scheduler
@@ -124,7 +124,7 @@ type Node struct {
 	rewinder  *archives.Rewinder
 	hosts     *hosts.Hosts
 	rescuer   *rescue.Rescuer
-	ties      *ties.Controller
+	ties      *tiebreakcontroller.Controller
 	fences    *fencing.Devices
 	addresses *addresses.Controller
 	agents    *addresses.Agents
@@ -174,7 +174,7 @@ func New(opt local.Options) (*Node, error) {
 	n.storage = disks.NewStorage(lh, rc, ps, n.table, n.transfer, n.tasks)
 	n.member = member.NewMember(member.Parts{Local: lh, Records: rc, Peers: ps, Keys: n.keys, Admitter: n.admitter, Rotation: n.rotation, Table: n.table, Health: n.health, Keyring: ring,
 		Storage: n.storage, OnEvent: func(vm string, e client.Event) { n.hub.Publish("event", client.VMEvent{VM: vm, Event: e}) }})
-	n.forks = forks.NewController(forks.Parts{Local: lh, Records: rc, Keyring: ring, Member: n.member, Table: n.table, Health: n.health, Storage: n.storage})
+	n.forks = forkcontroller.NewController(forkcontroller.Parts{Local: lh, Records: rc, Keyring: ring, Member: n.member, Table: n.table, Health: n.health, Storage: n.storage})
 	n.filler = disks.NewFiller(disks.Parts{Local: lh, Records: rc, Peers: ps, Finder: n.finder, Table: n.table, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Storage: n.storage, Tasks: n.tasks})
 	n.scheduler = snapshots.NewScheduler(lh, rc, n.catalog, n.filler.TakeScheduled)
@@ -190,7 +190,7 @@ func New(opt local.Options) (*Node, error) {
 	n.hosts = hosts.NewHosts(rc, ps, n.forks, n.rotation, n.catalog, n.tasks)
 	n.rescuer = &rescue.Rescuer{Advisor: advisor, Forks: n.forks, Hosts: n.hosts, Storage: n.storage, Drives: n.drives}
 	n.fences = fencing.NewDevices(lh, rc, ps, n.tasks)
-	n.ties = ties.NewController(ties.Parts{Local: lh, Records: rc, Peers: ps, Table: n.table, Health: n.health, Devices: n.fences, Forks: n.forks})
+	n.ties = tiebreakcontroller.NewController(tiebreakcontroller.Parts{Local: lh, Records: rc, Peers: ps, Table: n.table, Health: n.health, Devices: n.fences, Forks: n.forks})
 	n.executor = processes.NewExecutor(lh, rc, n.cache, n.health, n.table, n.ties)
 	n.addresses = addresses.NewController(lh, rc, n.table)
 	n.agents = &addresses.Agents{Records: rc, Peers: ps, Controller: n.addresses}

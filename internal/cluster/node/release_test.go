@@ -21,12 +21,12 @@ import (
 	"tandem/internal/base/certs"
 	"tandem/internal/base/release"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 	"tandem/internal/host/control"
 )
 
@@ -62,7 +62,7 @@ func (m stopped) withCopy(program string) {
 	m.serve(l, control.Status{Program: program})
 }
 
-// withServer plays the server b, which names a release in its roll call.
+// withServer plays the server b, which names a release in its peer query.
 func (m stopped) withServer(n release.Number) {
 	theirs := keyring.New(m.Host)
 	conf, err := theirs.TLS()
@@ -72,7 +72,7 @@ func (m stopped) withServer(n release.Number) {
 		s.History.Cluster = m.set.Cluster
 		s.Machines = []keyring.Machine{{Machine: client.Machine{Name: "b", Join: l.Addr().String(), Key: theirs.Public()}, Cluster: m.set.Cluster}}
 	}))
-	m.serve(l, map[string]any{"verdict": "known", "standing": split.Standing{Release: n}})
+	m.serve(l, map[string]any{"verdict": "known", "standing": splitbrain.PeerState{Release: n}})
 }
 
 // withOldServer plays a server before 0.10, which has only a certificate. That is from this cluster's CA, or from another one.

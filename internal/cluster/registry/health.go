@@ -19,7 +19,7 @@ type Report struct {
 	Reflects bool                `json:"reflects,omitempty"` // it has been sending test frames back for some seconds
 	Proves   bool                `json:"proves,omitempty"`   // its daemon keeps the Proof records
 
-	Split string `json:"split,omitempty"` // see split.Decision
+	Split string `json:"split,omitempty"` // see splitbrain.Decision
 
 	Stores map[string]Space `json:"stores,omitempty"` // by address, for the stores that answer and report their space
 	Lossy  map[string]bool  `json:"lossy,omitempty"`  // by the name of each link that it has measured: whether that loses packets

@@ -4,7 +4,7 @@
 //
 // A Server is a state machine. Calls tell it what has happened, and when. Actions returns what is to be done about it, and Done
 // takes the outcome of each. It starts no goroutine and reads no clock, and the times of two hosts are never compared.
-// Package node/ties runs it in the daemon, and test/sim/vopr runs it with the protocol of package ft.
+// Package node/tiebreakcontroller runs it in the daemon, and test/sim/vopr runs it with the protocol of package ft.
 //
 // # Reservations
 //

@@ -15,7 +15,7 @@ import (
 	"tandem/test/sim"
 )
 
-// daemon runs the real tie-breaker on a host, as package node/ties does.
+// daemon runs the real tie-breaker on a host, as package node/tiebreakcontroller does.
 type daemon struct {
 	*tiebreak.Server
 	c      *cluster

@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/fork"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/keyring"
@@ -23,7 +24,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 )
 
 // Advisor has the parts of the daemon that the advice rests on.
@@ -37,7 +37,7 @@ type Advisor struct {
 
 // SightOf returns what a forecast needs, for records that are current.
 func (r Advisor) SightOf(s *registry.Snapshot) fork.Sight {
-	return fork.Sight{Self: split.Standing{Name: r.Records.Self()}, Quorum: true, Records: s, Copies: r.Table.Copies()}
+	return fork.Sight{Self: splitbrain.PeerState{Name: r.Records.Self()}, Quorum: true, Records: s, Copies: r.Table.Copies()}
 }
 
 // Advise returns what an operator should do first, or nil. It does not block.
@@ -82,7 +82,7 @@ func (r Advisor) unservedVMs(s *registry.Snapshot) (vms []string) {
 // silentMachines lists the machines that don't answer, and that this host needs for a quorum or that may be running its VMs.
 func (r Advisor) silentMachines(s *registry.Snapshot) (names []string) {
 	for _, h := range s.Nodes {
-		hasSeat := slices.ContainsFunc(r.Keyring.State().Seats, func(at split.Seat) bool { return at.Name == h.Name })
+		hasSeat := slices.ContainsFunc(r.Keyring.State().Seats, func(at splitbrain.Seat) bool { return at.Name == h.Name })
 		matters := h.Dead == "" || hasSeat || !etcd.Begun(filepath.Join(r.Local.State, local.EtcdDir))
 		answers := slices.Contains(r.Records.Split().Heard, h.Name) || r.Records.Votes().Answers[h.Name]
 		if h.Name != r.Records.Self() && matters && !answers {

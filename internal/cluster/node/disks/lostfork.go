@@ -14,12 +14,12 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/split"
 )
 
 // A server's state directory may be restored from a backup that was made before a fork, and no other machine may have seen that
@@ -39,7 +39,7 @@ const (
 
 // forkOnDisk is what one VM's disks said about their last fork when the daemon started.
 type forkOnDisk struct {
-	history split.History
+	history splitbrain.History
 	fork    string
 	claim   registry.Claim
 
@@ -54,7 +54,7 @@ func (sg *Storage) historyPath() string {
 // set aside instead.
 func (sg *Storage) Recall() {
 	_ = sg.local.OnDrive(func() error {
-		var h split.History
+		var h splitbrain.History
 		if b, err := os.ReadFile(sg.historyPath()); err != nil || json.Unmarshal(b, &h) != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/forks"
+	"tandem/internal/cluster/node/forkcontroller"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/member"
 	"tandem/internal/cluster/node/peers"
@@ -32,14 +32,14 @@ import (
 type Hosts struct {
 	records  *records.Records
 	peers    *peers.Peers
-	forks    *forks.Controller
+	forks    *forkcontroller.Controller
 	rotation *member.Rotation
 	catalog  *snapshots.Catalog
 	tasks    *tasks.Runner
 }
 
 // NewHosts connects a Hosts to the parts that it uses.
-func NewHosts(rc *records.Records, ps *peers.Peers, fc *forks.Controller, rotation *member.Rotation, catalog *snapshots.Catalog, rn *tasks.Runner) *Hosts {
+func NewHosts(rc *records.Records, ps *peers.Peers, fc *forkcontroller.Controller, rotation *member.Rotation, catalog *snapshots.Catalog, rn *tasks.Runner) *Hosts {
 	hs := &Hosts{records: rc, peers: ps, forks: fc, rotation: rotation, catalog: catalog, tasks: rn}
 	rn.Register(client.TaskEvacuate, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &evacuating{hosts: hs} }})
 	return hs

@@ -5,7 +5,7 @@
 // Certificates come from the cluster's CA, and replacing a certificate needs a quorum, which in turn needs certificates. The
 // machine keys depend on neither. As with SSH, each machine makes its own key and the others pin it. A key lasts until its
 // machine is removed or joins with a token again, so it survives rotations, and also cluster leave and cluster init. A key
-// authorizes only the roll call, and the request for a certificate with which a machine returns to its cluster.
+// authorizes only the peer query, and the request for a certificate with which a machine returns to its cluster.
 //
 // # Why does each machine have a key beside its certificate?
 //
@@ -29,9 +29,9 @@ import (
 	"sync"
 
 	"tandem/client"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 )
 
 // file is in STATE. The key and the rest of the State are in one file, so that a restore can't separate them.
@@ -52,15 +52,15 @@ type Keyring struct {
 
 // State is what a machine knows without etcd.
 type State struct {
-	Seed     []byte        `json:"seed"` // of its private key
-	Machines []Machine     `json:"machines,omitempty"`
-	History  split.History `json:"history"`
-	Member   uint64        `json:"member,omitempty"` // as in split.Standing
-	Seats    []split.Seat  `json:"seats,omitempty"`
-	CA       string        `json:"ca,omitempty"`    // the fingerprint of the last CA whose number it knows
-	Round    int           `json:"round,omitempty"` // the number of that CA
-	Out      bool          `json:"out,omitempty"`   // it has heard that it was removed
-	News     string        `json:"news,omitempty"`  // an event that is yet to be recorded
+	Seed     []byte             `json:"seed"` // of its private key
+	Machines []Machine          `json:"machines,omitempty"`
+	History  splitbrain.History `json:"history"`
+	Member   uint64             `json:"member,omitempty"` // as in splitbrain.PeerState
+	Seats    []splitbrain.Seat  `json:"seats,omitempty"`
+	CA       string             `json:"ca,omitempty"`    // the fingerprint of the last CA whose number it knows
+	Round    int                `json:"round,omitempty"` // the number of that CA
+	Out      bool               `json:"out,omitempty"`   // it has heard that it was removed
+	News     string             `json:"news,omitempty"`  // an event that is yet to be recorded
 }
 
 // Machine is another machine. Its Key is empty while it runs a release before 0.10.
@@ -190,8 +190,8 @@ func Lists(o client.Origin, key string) bool {
 }
 
 // HistoryOf returns the history of some records.
-func HistoryOf(s *registry.Snapshot) split.History {
-	h := split.History{Cluster: s.Identity.ID, Decided: s.Identity.Confirmed, Generation: s.Identity.Generation, By: s.Identity.By}
+func HistoryOf(s *registry.Snapshot) splitbrain.History {
+	h := splitbrain.History{Cluster: s.Identity.ID, Decided: s.Identity.Confirmed, Generation: s.Identity.Generation, By: s.Identity.By}
 	for _, o := range s.Origins {
 		h.Origins = append(h.Origins, o.Cluster)
 		if o.At.After(h.Decided) {

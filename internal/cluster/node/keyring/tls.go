@@ -26,7 +26,7 @@ const (
 	// Path is the prefix of the routes for which a machine's key is enough.
 	Path = "/v1/machine/"
 
-	maxAnswer = 64 << 20 // bytes; the answer to a roll call has about 65 for each VM that the cluster has ever had
+	maxAnswer = 64 << 20 // bytes; the answer to a peer query has about 65 for each VM that the cluster has ever had
 )
 
 // TLS returns the settings with which this machine shows its key. The certificate only carries that key, so nobody checks its dates.

@@ -20,7 +20,7 @@ import (
 )
 
 // catchUp gets this host what it has missed while it was silent. It is told if another host
-// has answered, or there is none. It asks only the hosts that no roll call reaches, and needs one of them to have a quorum.
+// has answered, or there is none. It asks only the hosts that no peer query reaches, and needs one of them to have a quorum.
 func (ks *Keys) catchUp(ctx context.Context, set *local.Settings) (told bool, err error) {
 	ks.renewing.Lock()
 	defer ks.renewing.Unlock()

@@ -14,13 +14,13 @@ import (
 	"tandem/internal/base/certs"
 	"tandem/internal/base/release"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/peerquery"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/rollcall"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 )
 
 // # Why does a server without a vote continue from a dump of the records?
@@ -102,7 +102,7 @@ func (mb *Member) SaveDump() error {
 	return err
 }
 
-// Publish makes this machine answer roll calls with the history of some records that it has just changed.
+// Publish makes this machine answer peer queries with the history of some records that it has just changed.
 func (mb *Member) Publish(s *registry.Snapshot) error {
 	mb.DumpNow()
 	return mb.noteRecords(s)
@@ -117,7 +117,7 @@ func (mb *Member) DumpNow() {
 }
 
 // isOlderThanDump reports whether a member's records are older than the dump, as they are while a new member catches up.
-func isOlderThanDump(s, dump *registry.Snapshot, current split.History) bool {
+func isOlderThanDump(s, dump *registry.Snapshot, current splitbrain.History) bool {
 	if dump == nil {
 		return false
 	}
@@ -160,7 +160,7 @@ func (mb *Member) noteSeats() error {
 	if own == nil {
 		return nil
 	}
-	id, seats := own.ID(), rollcall.SeatsOf(own.Members())
+	id, seats := own.ID(), peerquery.SeatsOf(own.Members())
 	return mb.keyring.Change(func(s *keyring.State) {
 		if mb.own.running() == own {
 			s.Member, s.Seats = id, seats
@@ -199,27 +199,27 @@ func fingerprint(ca []byte) string {
 }
 
 // History returns the history that this machine is in.
-func (mb *Member) History() split.History {
+func (mb *Member) History() splitbrain.History {
 	set := mb.records.Settings()
 	if set == nil {
-		return split.History{}
+		return splitbrain.History{}
 	}
 	if h := mb.keyring.State().History; h.Cluster == set.Cluster {
 		return h
 	}
-	return split.History{Cluster: set.Cluster}
+	return splitbrain.History{Cluster: set.Cluster}
 }
 
-// Standing describes this machine for a roll call.
-func (mb *Member) Standing() split.Standing {
+// PeerState describes this machine for a peer query.
+func (mb *Member) PeerState() splitbrain.PeerState {
 	state, trouble := mb.keyring.State(), mb.records.Trouble()
-	s := split.Standing{Name: mb.records.Self(), Witness: mb.local.Witness, History: mb.History(), Seats: state.Seats, Round: state.Round,
+	s := splitbrain.PeerState{Name: mb.records.Self(), Witness: mb.local.Witness, History: mb.History(), Seats: state.Seats, Round: state.Round,
 		Release: release.Current, SuspectsRollback: errors.Is(trouble, etcd.ErrForgot)}
 	if dump := mb.records.Remembered(); dump != nil && keyring.HistoryOf(dump).Compare(s.History) == 0 {
 		s.Revision = dump.Revision
 	}
 	if own := mb.own.running(); own != nil {
-		s.Member, s.Seats = own.ID(), rollcall.SeatsOf(own.Members())
+		s.Member, s.Seats = own.ID(), peerquery.SeatsOf(own.Members())
 		if revision := etcd.RevisionOf(own); revision > 0 {
 			s.Revision, s.Running = revision, true
 		}
@@ -234,7 +234,7 @@ func (mb *Member) Standing() split.Standing {
 		}
 	}
 	if !s.Witness {
-		s.VMs = rollcall.VMsOf(mb.records.Last(), func(vm string) bool {
+		s.VMs = peerquery.VMsOf(mb.records.Last(), func(vm string) bool {
 			p, runs := mb.table.ReplicaOf(vm)
 			return runs && p.Status.Role == observe.RolePrimary
 		})

@@ -23,8 +23,8 @@ import (
 // The rule: a member that has lost its log, or that the others no longer list, never votes under its old identity. It is added
 // again as a new member with no data (cluster.Returning). A host that has no log and knows of other machines waits for them,
 // instead of founding an empty cluster. Raft is safe as long as no member forgets what it has acknowledged, so this keeps claims
-// unique. It assumes that a log which is present is complete. A log that was restored from a backup is not, and the roll call has
-// to detect that (package split).
+// unique. It assumes that a log which is present is complete. A log that was restored from a backup is not, and the peer query has
+// to detect that (package splitbrain).
 
 // Rejoin lets this host take part in its cluster again, and completes a join that a crash has interrupted.
 func (mb *Member) Rejoin(ctx context.Context, set *local.Settings, guide Guide) error {
@@ -96,7 +96,7 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings, guide Gu
 // ensureMember replaces this host's member of etcd if it was removed or has lost its log. If no other host answers, a member that
 // has a log stays as it is. A member without a log must wait, because the cluster's first host would otherwise found an empty
 // cluster.
-func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, rollCallDone bool) (readded bool, err error) {
+func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, peerQueryDone bool) (readded bool, err error) {
 	dir := filepath.Join(mb.local.State, local.EtcdDir)
 	if etcd.Begun(dir) {
 		learnAddresses(set, mb.own.members())
@@ -121,8 +121,8 @@ func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, rollCal
 	member := cluster.Returning{HasLog: etcd.Begun(dir), Failed: etcd.FailedToStart(dir), Known: known, Awaited: listed && !slices.ContainsFunc(list, ours)}
 	others := slices.DeleteFunc(records.Voters(list), ours)
 	switch {
-	case member.Replace() && member.HasLog && !rollCallDone:
-		return false, etcd.ErrOut // the roll call comes first, because this host may have records to save
+	case member.Replace() && member.HasLog && !peerQueryDone:
+		return false, etcd.ErrOut // the peer query comes first, because this host may have records to save
 	case member.Replace() && member.HasLog && mb.records.Split().Split != "": // the log stays until an operator has ended the split brain
 	case member.Replace():
 		return true, mb.replaceMember(ctx, c, set, others)
@@ -158,7 +158,7 @@ func (mb *Member) replaceMember(ctx context.Context, c *etcd.Client, set *local.
 	// An only voter that was restored from a backup may have run VMs under a quorum of its own. Its revisions then say nothing
 	// about the log of the other members, and it must not rejoin before it has compared its primaries with the claims in that
 	// log.
-	wasOnlyVoter := mb.hasLog() && mb.Standing().IsOnlyVoter()
+	wasOnlyVoter := mb.hasLog() && mb.PeerState().IsOnlyVoter()
 	primaries := mb.table.LivePrimaries() // before the claims are read, so that a copy which wins a claim meanwhile is not ended
 	s, err := c.Load(ctx)
 	if wasOnlyVoter && errors.Is(err, etcd.ErrForgot) {

@@ -2,7 +2,7 @@
 
 // Package member makes this host a member of its cluster, and keeps it one. It joins the cluster, manages the certificates, and
 // runs this host's member of the embedded etcd.
-// Package forks decides which history that member is started in.
+// Package forkcontroller decides which history that member is started in.
 //
 // # Why is a metered witness a setting?
 //
@@ -42,16 +42,16 @@ import (
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/peerquery"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/rollcall"
 )
 
 // Member is this host's part in its cluster: it joins, runs the host's member of etcd, and connects to etcd.
 type Member struct {
 	Connected controller.Signal // there is a new connection to etcd
-	Caller    *rollcall.Caller
+	Caller    *peerquery.Caller
 
 	local    *local.Host
 	records  *records.Records
@@ -102,7 +102,7 @@ func NewMember(p Parts) *Member {
 	life, end := context.WithCancel(context.Background())
 	mb := &Member{life: life, end: end, local: p.Local, records: p.Records, peers: p.Peers, keys: p.Keys, admitter: p.Admitter, rotation: p.Rotation, table: p.Table, health: p.Health,
 		keyring: p.Keyring, onEvent: p.OnEvent, storage: p.Storage}
-	mb.Caller = rollcall.New(p.Local, p.Records, p.Keyring, mb.Standing)
+	mb.Caller = peerquery.New(p.Local, p.Records, p.Keyring, mb.PeerState)
 	return mb
 }
 
@@ -239,7 +239,7 @@ func (mb *Member) noteTrusted() {
 }
 
 // registerAgain records the new ID of this host's member, and retries for as long as the connection lasts. It also retries while
-// this host suspects a rollback of etcd, because the next roll call then replaces the connection.
+// this host suspects a rollback of etcd, because the next peer query then replaces the connection.
 func (mb *Member) registerAgain(connection context.Context) error {
 	isTransient := func(err error) bool { return records.Silent(err) || errors.Is(err, etcd.ErrForgot) }
 	if err := local.RetryWhile(connection, isTransient, func() error { return mb.register(connection) }); connection.Err() == nil {

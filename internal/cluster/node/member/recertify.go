@@ -17,8 +17,8 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/peerquery"
 	"tandem/internal/cluster/node/peers"
-	"tandem/internal/cluster/node/rollcall"
 	"tandem/internal/cluster/registry"
 )
 
@@ -38,7 +38,7 @@ type Certificate struct {
 // AskCertificate gets a certificate from another server's CA.
 func (mb *Member) AskCertificate(ctx context.Context, set *local.Settings, from string) (c *Certificate, err error) {
 	servers := mb.Caller.Servers(mb.History())
-	at := slices.IndexFunc(servers, func(s rollcall.Server) bool { return s.Name == from && !s.Removed && !s.Stranger })
+	at := slices.IndexFunc(servers, func(s peerquery.Server) bool { return s.Name == from && !s.Removed && !s.Stranger })
 	if at < 0 {
 		return nil, fmt.Errorf("%s is no longer a server of this cluster", from)
 	}
@@ -69,7 +69,7 @@ func (mb *Member) TakeCertificate(set *local.Settings, c *Certificate) error {
 
 // ServeMachines adds the routes that need only a machine's key.
 func (mb *Member) ServeMachines(mux *http.ServeMux) {
-	mux.HandleFunc("POST "+keyring.Path+rollcall.Route, api.Answer(mb.Caller.Answer))
+	mux.HandleFunc("POST "+keyring.Path+peerquery.Route, api.Answer(mb.Caller.Answer))
 	mux.HandleFunc("POST "+keyring.Path+certificateRoute, api.Answer(mb.issueTo))
 	mux.HandleFunc("POST "+keyring.Path+fullRoute, api.Answer(mb.hearFull))
 }
@@ -101,7 +101,7 @@ func (mb *Member) ownTrust() (registry.Trust, error) {
 	if err != nil {
 		return registry.Trust{}, err
 	}
-	return registry.Trust{Round: mb.Standing().Round, CA: is.CA, Vouched: certs.Encode(is.Chain[1:]...), Since: time.Now().UTC()}, nil
+	return registry.Trust{Round: mb.PeerState().Round, CA: is.CA, Vouched: certs.Encode(is.Chain[1:]...), Since: time.Now().UTC()}, nil
 }
 
 // AdoptCA makes this host's CA the cluster's CA, if only lost servers have the key of the CA in the records.

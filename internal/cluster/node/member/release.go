@@ -30,7 +30,7 @@ func (mb *Member) CheckReleases(ctx context.Context) error {
 	for i, m := range servers {
 		all.Go(func() {
 			n, err := mb.Caller.ReleaseOf(ctx, m)
-			// A daemon before 0.10 has no roll call and no machine key, and shows its certificate instead.
+			// A daemon before 0.10 has no peer query and no machine key, and shows its certificate instead.
 			if other, is := errors.AsType[keyring.OtherKeyError](err); err == nil || is && mb.peers.IsSignedByCA(other.Leaf) {
 				errs[i] = release.Check(m.Name, n)
 			}

@@ -18,7 +18,7 @@ import (
 	"tandem/internal/cluster/node/records"
 )
 
-// Guide has a say in each start of this host's member of etcd. Package forks is one.
+// Guide has a say in each start of this host's member of etcd. Package forkcontroller is one.
 type Guide interface {
 	// BeforeStart is called before each attempt to start the member.
 	BeforeStart(ctx context.Context, set *local.Settings, first bool) (Start, error)

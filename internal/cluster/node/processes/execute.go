@@ -43,7 +43,7 @@ type Executor struct {
 	answers chan commandResult
 }
 
-// TieBreaker is what a handover needs of package ties.
+// TieBreaker is what a handover needs of package tiebreakcontroller.
 type TieBreaker interface {
 	// PrepareHandover lets the backup of a VM claim it.
 	PrepareHandover(vm string) error

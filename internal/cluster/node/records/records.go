@@ -14,10 +14,10 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/unique"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 )
 
 // Records is this host's connection to the cluster's records, and what it has last seen of them.
@@ -36,11 +36,11 @@ type Records struct {
 
 	mu       sync.Mutex // no other lock is taken while it is held
 	client   *etcd.Client
-	snap     *registry.Snapshot // the last view that was confirmed; it outlives the client
-	dump     *registry.Snapshot // the records on this host's drive, or nil
-	split    split.Decision     // of the last roll call
-	trouble  error              // why this host can't read etcd now
-	obstacle error              // why this host can't take part yet
+	snap     *registry.Snapshot  // the last view that was confirmed; it outlives the client
+	dump     *registry.Snapshot  // the records on this host's drive, or nil
+	split    splitbrain.Decision // of the last peer query
+	trouble  error               // why this host can't read etcd now
+	obstacle error               // why this host can't take part yet
 	votes    Votes
 	members  []etcd.Member // of the embedded etcd
 }
@@ -146,15 +146,15 @@ func (rc *Records) Last() *registry.Snapshot {
 	return cmp.Or(rc.Seen(), rc.Remembered(), &registry.Snapshot{})
 }
 
-// SetSplit notes the outcome of a roll call.
-func (rc *Records) SetSplit(d split.Decision) {
+// SetSplit notes the outcome of a peer query.
+func (rc *Records) SetSplit(d splitbrain.Decision) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	rc.split = d
 }
 
-// Split returns the outcome of the last roll call.
-func (rc *Records) Split() split.Decision { return locked(rc, &rc.split) }
+// Split returns the outcome of the last peer query.
+func (rc *Records) Split() splitbrain.Decision { return locked(rc, &rc.split) }
 
 // ErrRemoved is the obstacle of a machine that the cluster has no record of.
 var ErrRemoved = errors.New("this host was removed from the cluster: to join again, run 'tandem cluster leave --yes' and then tandem cluster join")

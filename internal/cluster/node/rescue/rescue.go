@@ -26,7 +26,7 @@ import (
 	"tandem/internal/cluster/fork"
 	"tandem/internal/cluster/node/advice"
 	"tandem/internal/cluster/node/disks"
-	"tandem/internal/cluster/node/forks"
+	"tandem/internal/cluster/node/forkcontroller"
 	"tandem/internal/cluster/node/hosts"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
@@ -35,7 +35,7 @@ import (
 // Rescuer joins the parts that an emergency needs.
 type Rescuer struct {
 	advice.Advisor
-	Forks   *forks.Controller
+	Forks   *forkcontroller.Controller
 	Hosts   *hosts.Hosts
 	Storage *disks.Storage
 	Drives  *disks.Drives

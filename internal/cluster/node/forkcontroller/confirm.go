@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package forks
+package forkcontroller
 
 import (
 	"context"
@@ -14,12 +14,12 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/fork"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/peerquery"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/rollcall"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/split"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/world"
 	"tandem/internal/host/volume"
@@ -229,14 +229,14 @@ func (ct *Controller) poll(ctx context.Context, s fork.Sight, fenced string) []f
 			listening.Store(name, name != "" && name != fenced && ct.Local.System.Etcd().Listens(ctx, etcd.Member{Client: url, Peer: local.PeerURLOf(url)}))
 		})
 	}
-	skipped := func(server rollcall.Server) bool { return server.Removed || server.Stranger || server.Name == fenced }
+	skipped := func(server peerquery.Server) bool { return server.Removed || server.Stranger || server.Name == fenced }
 	reports := ct.Member.Caller.Ask(ctx, s.Self, slices.DeleteFunc(ct.Member.Caller.Servers(s.Self.History), skipped))
 	asking.Wait()
 	peers := ct.peersOnLAN(s)
 	for i := range peers {
 		listens, _ := listening.Load(peers[i].Name)
 		peers[i].Listens = listens == true
-		if at := slices.IndexFunc(reports, func(r split.Report) bool { return r.Name == peers[i].Name && r.Relation != split.Stranger }); at >= 0 {
+		if at := slices.IndexFunc(reports, func(r splitbrain.Report) bool { return r.Name == peers[i].Name && r.Relation != splitbrain.Stranger }); at >= 0 {
 			peers[i].Report = &reports[at]
 		}
 	}

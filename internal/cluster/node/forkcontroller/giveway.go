@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package forks
+package forkcontroller
 
 import (
 	"encoding/json"
@@ -11,14 +11,14 @@ import (
 
 	"tandem/internal/base/atomicfile"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/member"
 	"tandem/internal/cluster/node/vms"
-	"tandem/internal/cluster/split"
 )
 
-func votersOf(s split.Standing) (urls []string) {
+func votersOf(s splitbrain.PeerState) (urls []string) {
 	for _, seat := range s.Voters() {
 		if seat.URL != "" {
 			urls = append(urls, seat.URL)
@@ -28,7 +28,7 @@ func votersOf(s split.Standing) (urls []string) {
 }
 
 // join takes on the history of another server. This machine has no log any more.
-func (ct *Controller) join(set *local.Settings, to split.Standing) (err error) {
+func (ct *Controller) join(set *local.Settings, to splitbrain.PeerState) (err error) {
 	set.Learn(votersOf(to))
 	set.Joins = true
 	moves, next := to.History.Cluster != set.Cluster, set
@@ -61,7 +61,7 @@ func (ct *Controller) settingsFor(set *local.Settings, cluster string) (*local.S
 const rejoinFile = "before-rejoin"
 
 // saveBackup keeps what only this host has recorded, such as the VMs that were created while it was alone.
-func (ct *Controller) saveBackup(later split.Standing) error {
+func (ct *Controller) saveBackup(later splitbrain.PeerState) error {
 	d := ct.Member.Dump()
 	if d == nil || !etcd.Begun(ct.path(local.EtcdDir)) {
 		return nil
@@ -82,7 +82,7 @@ func (ct *Controller) saveBackup(later split.Standing) error {
 	}
 	var only []string
 	for _, v := range b.VMs {
-		if !later.Has(split.VM{Name: v.Name, Made: v.Made}) {
+		if !later.Has(splitbrain.VM{Name: v.Name, Made: v.Made}) {
 			only = append(only, v.Name)
 		}
 	}

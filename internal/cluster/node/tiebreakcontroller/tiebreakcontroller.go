@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ties runs the tie-breaker in the daemon. It tells a tiebreak.Server what this host sees, and carries out its actions.
+// Package tiebreakcontroller runs the tie-breaker in the daemon. It tells a tiebreak.Server what this host sees, and carries out its actions.
 // Package tiebreak has the rules, and argues why they are safe.
 //
 // That argument assumes three things, which this package provides:
@@ -9,7 +9,7 @@
 //     So a daemon that restarts keeps the promises of the last one.
 //  2. The use of a reservation is stored before the primary learns of it (give). So a reservation that was used is never released.
 //  3. A claim is replaced only if etcd still has the claim that the last Read has found (write).
-package ties
+package tiebreakcontroller
 
 import (
 	"context"
@@ -42,7 +42,7 @@ type Parts struct {
 	Forks   Forks
 }
 
-// Forks is what the tie-breaker needs of package forks.
+// Forks is what the tie-breaker needs of package forkcontroller.
 type Forks interface {
 	ContinueWithout(ctx context.Context, fenced string) error
 	ForkAt(vm string, cl registry.Claim) registry.Fork

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package forks runs this host's fork.Machine. It tells the machine what the host sees, stores its state, and carries out its actions.
+// Package forkcontroller runs this host's fork.Machine. It tells the machine what the host sees, stores its state, and carries out its actions.
 // All decisions are the machine's.
-package forks
+package forkcontroller
 
 import (
 	"bytes"
@@ -26,9 +26,9 @@ import (
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/member"
+	"tandem/internal/cluster/node/peerquery"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/rollcall"
 	"tandem/internal/cluster/registry"
 )
 
@@ -47,7 +47,7 @@ type Parts struct {
 type Controller struct {
 	Parts
 
-	turn   sync.Mutex // is held by a request, and while a roll call is acted on; the goroutine that starts the member needs none
+	turn   sync.Mutex // is held by a request, and while a peer query is acted on; the goroutine that starts the member needs none
 	forked chan error // gets the outcome of each fork that has needed a restart
 
 	mu         sync.Mutex
@@ -159,7 +159,7 @@ func (ct *Controller) run(ctx context.Context, set *local.Settings, actions []fo
 
 // look returns what this host sees without asking anybody.
 func (ct *Controller) look() fork.Sight {
-	s := fork.Sight{Now: time.Now(), Self: ct.Member.Standing(), Removed: ct.Keyring.State().Out, Since: ct.Member.RunningSince(),
+	s := fork.Sight{Now: time.Now(), Self: ct.Member.PeerState(), Removed: ct.Keyring.State().Out, Since: ct.Member.RunningSince(),
 		Records: ct.Records.Last(), WasUp: ct.Records.Seen() != nil, Copies: ct.Table.Copies()}
 	s.Seated = slices.ContainsFunc(ct.Records.Members(), func(m etcd.Member) bool { return m.ID == s.Self.Member })
 	return s
@@ -183,8 +183,8 @@ func (ct *Controller) ForkAt(vm string, cl registry.Claim) (f registry.Fork) {
 	return f
 }
 
-// CallRoll makes a roll call while the member runs, and acts on it.
-func (ct *Controller) CallRoll(ctx context.Context) error {
+// QueryPeers makes a peer query while the member runs, and acts on it.
+func (ct *Controller) QueryPeers(ctx context.Context) error {
 	if ct.Member.RunningSince().IsZero() || ct.Member.IsBecoming() {
 		return nil
 	}
@@ -196,10 +196,10 @@ func (ct *Controller) CallRoll(ctx context.Context) error {
 	return ct.hear(ctx, call)
 }
 
-func (ct *Controller) ask(ctx context.Context) (call fork.RollCall) {
+func (ct *Controller) ask(ctx context.Context) (call fork.PeerQuery) {
 	s := ct.look()
 	ct.step(func(m *fork.Machine) { call = m.Call(s) })
-	servers := slices.DeleteFunc(ct.Member.Caller.Servers(s.Self.History), func(server rollcall.Server) bool { return !call.Asks(server.Name, server.Removed) })
+	servers := slices.DeleteFunc(ct.Member.Caller.Servers(s.Self.History), func(server peerquery.Server) bool { return !call.Asks(server.Name, server.Removed) })
 	for _, server := range servers {
 		if !server.Removed {
 			call.Asked = append(call.Asked, server.Name)
@@ -209,7 +209,7 @@ func (ct *Controller) ask(ctx context.Context) (call fork.RollCall) {
 	return call
 }
 
-func (ct *Controller) hear(ctx context.Context, call fork.RollCall) error {
+func (ct *Controller) hear(ctx context.Context, call fork.PeerQuery) error {
 	s, was := ct.look(), ct.Records.Split()
 	var actions []fork.Action
 	ct.step(func(m *fork.Machine) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package rollcall
+package peerquery
 
 import (
 	"crypto/rand"
@@ -10,21 +10,21 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/recordstest"
-	"tandem/internal/cluster/split"
 )
 
-// A standing lists every VM that the cluster has ever had. Two servers still hear each other after very many VMs were deleted.
+// A peer state lists every VM that the cluster has ever had. Two servers still hear each other after very many VMs were deleted.
 func TestManyDeletedVMs(t *testing.T) {
 	for _, count := range []int{100, 20_000, 80_000} {
-		standing := split.Standing{Name: "a", History: split.History{Cluster: "ours"}}
+		peerState := splitbrain.PeerState{Name: "a", History: splitbrain.History{Cluster: "ours"}}
 		for i := range count {
-			standing.VMs = append(standing.VMs, split.VM{Name: fmt.Sprintf("pipeline-%06d", i), Owner: rand.Text()})
+			peerState.VMs = append(peerState.VMs, splitbrain.VM{Name: fmt.Sprintf("pipeline-%06d", i), Owner: rand.Text()})
 		}
 		newCaller := func(name string) *Caller {
 			lh, rc := recordstest.Host(t, name)
-			return New(lh, rc, keyring.New(lh), func() split.Standing { return standing })
+			return New(lh, rc, keyring.New(lh), func() splitbrain.PeerState { return peerState })
 		}
 		a, b := newCaller("a"), newCaller("b")
 		err := a.keyring.Change(func(s *keyring.State) {
@@ -41,7 +41,7 @@ func TestManyDeletedVMs(t *testing.T) {
 		t.Cleanup(server.Close)
 
 		to := client.Machine{Name: "a", Key: a.keyring.Public(), Join: server.Listener.Addr().String()}
-		if r, answered := b.ask(t.Context(), standing, Server{Machine: keyring.Machine{Machine: to}}); !answered || len(r.VMs) != count {
+		if r, answered := b.ask(t.Context(), peerState, Server{Machine: keyring.Machine{Machine: to}}); !answered || len(r.VMs) != count {
 			t.Errorf("after %d VMs: answered is %v, with %d VMs", count, answered, len(r.VMs))
 		}
 		if _, err := b.ReleaseOf(t.Context(), to); err != nil {

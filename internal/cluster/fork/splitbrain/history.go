@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package split
+package splitbrain
 
 import (
 	"cmp"
@@ -41,8 +41,8 @@ func (h History) Related(o History) bool {
 	return h.Covers(o.Cluster) || o.Covers(h.Cluster) || slices.ContainsFunc(o.Origins, h.Covers)
 }
 
-// Standing is what a machine says about itself in a roll call. The machine needs no quorum for that.
-type Standing struct {
+// PeerState is what a machine says about itself in a peer query. The machine needs no quorum for that.
+type PeerState struct {
 	Name    string  `json:"name"`
 	Witness bool    `json:"witness,omitempty"`
 	History History `json:"history"`
@@ -83,7 +83,7 @@ type VM struct {
 }
 
 // VM returns a VM by its name.
-func (s Standing) VM(name string) (_ VM, known bool) {
+func (s PeerState) VM(name string) (_ VM, known bool) {
 	at := slices.IndexFunc(s.VMs, func(v VM) bool { return v.Name == name })
 	if at < 0 {
 		return VM{}, false
@@ -92,35 +92,35 @@ func (s Standing) VM(name string) (_ VM, known bool) {
 }
 
 // Has reports whether a machine's records have had this VM, and not only another VM of the same name.
-func (s Standing) Has(v VM) bool {
+func (s PeerState) Has(v VM) bool {
 	own, known := s.VM(v.Name)
 	return known && (own.Made.IsZero() || v.Made.IsZero() || own.Made.Equal(v.Made))
 }
 
 // Voters returns the seats that have a vote.
-func (s Standing) Voters() []Seat {
+func (s PeerState) Voters() []Seat {
 	return slices.DeleteFunc(slices.Clone(s.Seats), func(at Seat) bool { return !at.Votes })
 }
 
 // IsOnlyVoter reports whether a machine has a quorum by itself.
-func (s Standing) IsOnlyVoter() bool { return s.Member != 0 && s.hasOnlyVoter(s.Member) }
+func (s PeerState) IsOnlyVoter() bool { return s.Member != 0 && s.hasOnlyVoter(s.Member) }
 
-func (s Standing) listsMember(id uint64) bool {
+func (s PeerState) listsMember(id uint64) bool {
 	return slices.ContainsFunc(s.Seats, func(at Seat) bool { return at.ID == id })
 }
 
-func (s Standing) hasOnlyVoter(id uint64) bool {
+func (s PeerState) hasOnlyVoter(id uint64) bool {
 	voters := s.Voters()
 	return len(voters) == 1 && voters[0].ID == id
 }
 
 // compareRecords orders machines by their records, the newest last.
-func (s Standing) compareRecords(o Standing) int {
+func (s PeerState) compareRecords(o PeerState) int {
 	return cmp.Or(s.History.Compare(o.History), cmp.Compare(s.Revision, o.Revision))
 }
 
 // compare is compareRecords, made total: a machine with a log wins, and then the one whose name sorts first.
-func (s Standing) compare(o Standing) int {
+func (s PeerState) compare(o PeerState) int {
 	return cmp.Or(s.compareRecords(o), cmp.Compare(min(s.Member, 1), min(o.Member, 1)), cmp.Compare(o.Name, s.Name))
 }
 
@@ -137,12 +137,12 @@ const (
 
 // Report is the answer of another machine. It has only a Name unless its Relation is Known or Stranger.
 type Report struct {
-	Standing
+	PeerState
 	Relation Relation
 }
 
 // Excludes reports whether another machine can't form a quorum with this one, although it is up.
-func (s Standing) Excludes(o Standing) bool {
+func (s PeerState) Excludes(o PeerState) bool {
 	hasNewerCA := o.CA != s.CA && o.Round > s.Round
 	return !s.listsMember(o.Member) || o.Witness && hasNewerCA // a witness can't issue certificates of its CA
 }

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/observe"
-	"tandem/internal/cluster/split"
 )
 
 const (
-	// CallLife is how long an incoming roll call counts as an answer, for a machine that can't be called back, such as a witness.
+	// CallLife is how long an incoming peer query counts as an answer, for a machine that can't be called back, such as a witness.
 	CallLife = 4 * time.Second
 	// askAllTime is how long after its member's start a machine asks all servers, even those that seem to be up. The records may
 	// still have the leases of servers that are off.
@@ -25,10 +25,10 @@ const (
 	askRemovedEvery = 30 * time.Second
 )
 
-// RollCall is one round of questions to the other servers. The caller fills in Asked and Reports.
-type RollCall struct {
+// PeerQuery is one round of questions to the other servers. The caller fills in Asked and Reports.
+type PeerQuery struct {
 	Asked   []string // the servers that were asked, without the removed ones
-	Reports []split.Report
+	Reports []splitbrain.Report
 
 	sight       Sight // at its beginning
 	starts      int
@@ -37,24 +37,24 @@ type RollCall struct {
 
 // doubt is a decision that is not certain yet.
 type doubt struct {
-	step    split.Step
+	step    splitbrain.Step
 	since   time.Time
-	history split.History
-	reports []split.Report
+	history splitbrain.History
+	reports []splitbrain.Report
 }
 
-// Call begins a roll call.
-func (m *Machine) Call(s Sight) RollCall {
+// Call begins a peer query.
+func (m *Machine) Call(s Sight) PeerQuery {
 	isDue := m.askedRemoved.IsZero() || !s.Self.History.Decided.IsZero() && s.Now.Sub(m.askedRemoved) > askRemovedEvery
-	c := RollCall{sight: s, starts: m.starts, withRemoved: !s.Since.IsZero() && !s.Self.Witness && (isDue || m.decision.Split != "")}
+	c := PeerQuery{sight: s, starts: m.starts, withRemoved: !s.Since.IsZero() && !s.Self.Witness && (isDue || m.decision.Split != "")}
 	if c.withRemoved {
 		m.askedRemoved = s.Now
 	}
 	return c
 }
 
-// Asks reports whether a server is to be asked. None is while all is well, so roll calls cause no traffic in a healthy cluster.
-func (c RollCall) Asks(server string, removed bool) bool {
+// Asks reports whether a server is to be asked. None is while all is well, so peer queries cause no traffic in a healthy cluster.
+func (c PeerQuery) Asks(server string, removed bool) bool {
 	if removed {
 		return c.withRemoved
 	}
@@ -64,8 +64,8 @@ func (c RollCall) Asks(server string, removed bool) bool {
 	return !hasVerifiedQuorum || !up && !s.Self.Witness
 }
 
-// Heard takes the answers to a roll call.
-func (m *Machine) Heard(s Sight, c RollCall) []Action {
+// Heard takes the answers to a peer query.
+func (m *Machine) Heard(s Sight, c PeerQuery) []Action {
 	isOutdated := c.starts != m.starts || !c.sight.Since.Equal(s.Since) || c.sight.Self.History.Compare(s.Self.History) != 0
 	if isOutdated || m.isForking(s) {
 		return nil
@@ -80,31 +80,31 @@ func (m *Machine) Heard(s Sight, c RollCall) []Action {
 
 	actions := s.endings(d)
 	switch {
-	case d.Step == split.Continue:
+	case d.Step == splitbrain.Continue:
 		return append(actions, s.becomeOnlyVoter(Fork{Cause: ByItself}, actions)...)
 	case s.Since.IsZero():
 		m.due = &d
-	case d.Step != split.Stay:
+	case d.Step != splitbrain.Stay:
 		m.due = &d
 		actions = append(actions, Action{Kind: SaveRecords}, Action{Kind: Restart})
 	}
 	return actions
 }
 
-// decide is split.Decide, but the step is Stay until a doubtful one has lasted.
-func (m *Machine) decide(s Sight, reports []split.Report) split.Decision {
-	d := split.Decide(s.Self, reports)
-	if was := m.doubt; was != nil && was.step == split.RolledBack { // a member that only lags reaches the revision of those reports
-		if again := split.Decide(s.Self, was.reports); again.Step == split.RolledBack {
+// decide is splitbrain.Decide, but the step is Stay until a doubtful one has lasted.
+func (m *Machine) decide(s Sight, reports []splitbrain.Report) splitbrain.Decision {
+	d := splitbrain.Decide(s.Self, reports)
+	if was := m.doubt; was != nil && was.step == splitbrain.RolledBack { // a member that only lags reaches the revision of those reports
+		if again := splitbrain.Decide(s.Self, was.reports); again.Step == splitbrain.RolledBack {
 			d = again
 		} else {
 			m.doubt = nil
 		}
 	}
-	if s.Removed && !slices.ContainsFunc(reports, func(r split.Report) bool { return r.Relation == split.Known && !r.Witness }) {
-		d.Step = split.Leave
+	if s.Removed && !slices.ContainsFunc(reports, func(r splitbrain.Report) bool { return r.Relation == splitbrain.Known && !r.Witness }) {
+		d.Step = splitbrain.Leave
 	}
-	if d.Step != split.RolledBack && d.Step != split.Continue {
+	if d.Step != splitbrain.RolledBack && d.Step != splitbrain.Continue {
 		m.doubt = nil
 		return d
 	}
@@ -112,28 +112,28 @@ func (m *Machine) decide(s Sight, reports []split.Report) split.Decision {
 		m.doubt = &doubt{d.Step, s.Now, s.Self.History, reports}
 	}
 	if s.Now.Sub(m.doubt.since) < doubtTime {
-		d.Step = split.Stay
+		d.Step = splitbrain.Stay
 	} else {
 		m.doubt = nil
 	}
 	return d
 }
 
-func (m *Machine) noteLatest(reports []split.Report) {
+func (m *Machine) noteLatest(reports []splitbrain.Report) {
 	for _, r := range reports {
-		if r.Relation == split.Known && r.History.Compare(m.latest) > 0 {
+		if r.Relation == splitbrain.Known && r.History.Compare(m.latest) > 0 {
 			m.latest = r.History
 		}
 	}
 }
 
 // endings ends the copies that must not outlive a decision. A copy stays if both histories agree on its VM's claim.
-func (s Sight) endings(d split.Decision) (actions []Action) {
+func (s Sight) endings(d splitbrain.Decision) (actions []Action) {
 	for _, c := range s.Copies {
 		theirs, _ := d.To.VM(c.VM)
 		agreed := theirs.Owner == c.Token || theirs.Owner == s.Records.Claims[c.VM].Owner && c.Role != observe.RolePrimary
-		isOver := d.Step == split.GiveWay && (!agreed || d.To.History.Cluster != s.Self.History.Cluster)
-		if isOver || d.Step == split.Leave || slices.Contains(d.End, c.VM) {
+		isOver := d.Step == splitbrain.GiveWay && (!agreed || d.To.History.Cluster != s.Self.History.Cluster)
+		if isOver || d.Step == splitbrain.Leave || slices.Contains(d.End, c.VM) {
 			actions = append(actions, Action{Kind: EndCopy, VM: c.VM, Token: c.Token})
 		}
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package forks
+package forkcontroller
 
 import (
 	"context"
@@ -12,17 +12,17 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/fork"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/keyring"
-	"tandem/internal/cluster/node/rollcall"
+	"tandem/internal/cluster/node/peerquery"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/split"
 )
 
 // This file handles the recovery of a cluster backup, which is a fork like any other. The new cluster records the old cluster as
 // an origin (client.Origin). If the same cluster was recovered before, the result of that recovery is an origin too.
 //
 // The rule: the new cluster's history is made to sort after the history of each origin, and no VM boots until the old machines
-// have been asked. An old machine that returns then gives way (package split), so the VMs don't run twice. This assumes that the
+// have been asked. An old machine that returns then gives way (package splitbrain), so the VMs don't run twice. This assumes that the
 // old machines can reach the new cluster. If they can't, the operator has to keep them off.
 
 // Limits of a backup's origins.
@@ -100,7 +100,7 @@ func checkOrigins(origins []client.Origin) error {
 		return !etcd.ValidName(m.Name) || m.Join != "" && (err != nil || net.ParseIP(host) == nil)
 	}
 	isDamagedOrigin := func(o client.Origin) bool {
-		isValid := etcd.ValidName(o.Cluster) && split.History{Decided: o.At}.IsValid() && len(o.Machines) <= maxMachines
+		isValid := etcd.ValidName(o.Cluster) && splitbrain.History{Decided: o.At}.IsValid() && len(o.Machines) <= maxMachines
 		return !isValid || slices.ContainsFunc(o.Machines, isDamaged)
 	}
 	if len(origins) > maxOrigins || slices.ContainsFunc(origins, isDamagedOrigin) {
@@ -134,14 +134,14 @@ func (ct *Controller) withOwnKnowledge(o client.Origin) client.Origin {
 }
 
 // checkOldServers refuses a recovery that would end an old cluster which is still running.
-func (ct *Controller) checkOldServers(ctx context.Context, own split.History, added []client.Origin) error {
-	asking := split.Standing{Name: ct.Records.Self(), History: split.History{Cluster: own.Cluster}}
+func (ct *Controller) checkOldServers(ctx context.Context, own splitbrain.History, added []client.Origin) error {
+	asking := splitbrain.PeerState{Name: ct.Records.Self(), History: splitbrain.History{Cluster: own.Cluster}}
 	for _, o := range added {
 		asking.History.Origins = append(asking.History.Origins, o.Cluster)
 	}
-	servers := slices.DeleteFunc(ct.Member.Caller.Servers(asking.History), func(s rollcall.Server) bool { return s.Removed || own.Covers(s.Cluster) })
+	servers := slices.DeleteFunc(ct.Member.Caller.Servers(asking.History), func(s peerquery.Server) bool { return s.Removed || own.Covers(s.Cluster) })
 	for _, r := range ct.Member.Caller.Ask(ctx, asking, servers) {
-		if r.Relation == split.Known && !r.Witness && r.Revision > 0 {
+		if r.Relation == splitbrain.Known && !r.Witness && r.Revision > 0 {
 			return api.Refuse("%s is up, and still has the old cluster, which may have newer disks: run tandem status there, and join this host to it. "+
 				"With --force, %[1]s ends its VMs and joins this cluster", r.Name)
 		}

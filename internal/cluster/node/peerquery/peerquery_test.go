@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package rollcall
+package peerquery
 
 import (
 	"crypto/tls"
@@ -11,21 +11,21 @@ import (
 	"testing"
 
 	"tandem/client"
+	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/recordstest"
-	"tandem/internal/cluster/split"
 )
 
 // Only a machine that is still in the cluster learns its members and gets a certificate. One that was removed learns only that.
 func TestWhoLearnsWhat(t *testing.T) {
 	lh, rc := recordstest.Host(t, "a")
 	ring := keyring.New(lh)
-	own := split.Standing{Name: "a", History: split.History{Cluster: "ours"}, Seats: []split.Seat{{ID: 1}}, VMs: []split.VM{{Name: "db", Owner: "token", Wanted: true}}}
-	c := New(lh, rc, ring, func() split.Standing { return own })
-	ours, successor := split.History{Cluster: "ours"}, split.History{Cluster: "next", Origins: []string{"ours"}}
+	own := splitbrain.PeerState{Name: "a", History: splitbrain.History{Cluster: "ours"}, Seats: []splitbrain.Seat{{ID: 1}}, VMs: []splitbrain.VM{{Name: "db", Owner: "token", Wanted: true}}}
+	c := New(lh, rc, ring, func() splitbrain.PeerState { return own })
+	ours, successor := splitbrain.History{Cluster: "ours"}, splitbrain.History{Cluster: "next", Origins: []string{"ours"}}
 	for name, test := range map[string]struct {
 		known   keyring.Machine
-		history split.History
+		history splitbrain.History
 		voucher []byte
 		want    verdict
 	}{
@@ -45,7 +45,7 @@ func TestWhoLearnsWhat(t *testing.T) {
 			t.Fatal(err)
 		}
 		leaf, _ := x509.ParseCertificate(conf.Certificates[0].Certificate[0])
-		body, _ := json.Marshal(call{split.Standing{Name: "b", History: test.history}, map[string][]byte{"ours": test.voucher}})
+		body, _ := json.Marshal(call{splitbrain.PeerState{Name: "b", History: test.history}, map[string][]byte{"ours": test.voucher}})
 		r := httptest.NewRequest("POST", "/", strings.NewReader(string(body)))
 		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}
 		got, _ := c.Answer(r)
@@ -53,7 +53,7 @@ func TestWhoLearnsWhat(t *testing.T) {
 		_, refusal := c.Admitted(r)
 		text, _ := json.Marshal(a)
 		isMember := test.want == known
-		if a.Verdict != test.want || (refusal == nil) != isMember || strings.Contains(string(text), "token") != isMember || (a.Standing.Name != "") != (isMember || test.want == stranger) {
+		if a.Verdict != test.want || (refusal == nil) != isMember || strings.Contains(string(text), "token") != isMember || (a.PeerState.Name != "") != (isMember || test.want == stranger) {
 			t.Errorf("%s: %s, and for a certificate: %v", name, text, refusal)
 		}
 	}
