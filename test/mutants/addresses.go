@@ -37,7 +37,7 @@ var ofAddresses = []mutant{
 	{"addresses: an answer ignores the server that the request has entered at", "internal/host/route/gateway.go",
 		"a.exit = Mark{Through, mark.Server}", "", "./internal/host/route", "TestAnswersGoBack", ""},
 	{"addresses: a guest's checksum may go into its IP header", "internal/host/route/outgoing.go",
-		"case !ok, partial && int(o.CsumStart) < h.end:", "case !ok:", "./internal/host/route", "TestOffloadsKeepWhatWasChecked", ""},
+		"case !ok, partial && int(o.CsumStart) < end:", "case !ok:", "./internal/host/route", "TestOffloadsKeepWhatWasChecked", ""},
 	{"addresses: a guest reaches its server's private addresses", "internal/cluster/wiring/programs.go",
 		"p.own(p.public(f.is4), f.is4)", "p.own(p.network.Devices, f.is4)", "./internal/cluster/wiring", "TestPrivateAddresses", ""},
 	{"addresses: a replica can send from any address", "internal/cluster/wiring/programs.go",

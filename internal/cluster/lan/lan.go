@@ -30,6 +30,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"tandem/internal/core/vswitch"
+	"tandem/internal/machine/packet"
 )
 
 // Port is the socket. Its methods are safe for concurrent use.
@@ -96,7 +97,7 @@ var filter = append([]bpf.Instruction{
 	bpf.LoadAbsolute{Off: 20, Size: 1},
 	bpf.JumpIf{Val: unix.IPPROTO_ICMPV6, SkipFalse: 10},
 	bpf.LoadAbsolute{Off: 54, Size: 1},
-	bpf.JumpIf{Val: 136, SkipTrue: 7, SkipFalse: 8},
+	bpf.JumpIf{Val: vswitch.NeighbourAdvertisement, SkipTrue: 7, SkipFalse: 8},
 	bpf.JumpIf{Val: unix.ETH_P_IP, SkipFalse: 7},
 	bpf.LoadAbsolute{Off: 30, Size: 4},
 	bpf.JumpIf{Val: binary.BigEndian.Uint32(vswitch.EchoGroup[:]), SkipTrue: 4},
@@ -187,8 +188,7 @@ func (p *Port) handle(frame []byte, index int, vlan uint16) {
 			p.overhear(ARP{d.bridge, d.name, vlan, a.Sender.MAC, a.Sender.IP, d.uplink, vswitch.MAC(frame) == vswitch.Broadcast})
 		}
 	}
-	b, ping := vswitch.Answer(frame)
-	if ip, ok := netip.AddrFromSlice(b); ok {
+	if ip, ping := vswitch.Answer(frame); ip.IsValid() {
 		q := question{mac: vswitch.MAC(frame[6:]), asker: vswitch.MAC(frame), ip: ip, vlan: vlan, ping: ping, padded: vswitch.AnswersPadded(frame)}
 		p.answer(q)
 		if d.uplink {
@@ -218,6 +218,6 @@ func (p *Port) reflect(e vswitch.Echo, index int, mac vswitch.MAC, vlan uint16) 
 
 func (p *Port) send(device int, frame []byte, vlan uint16) {
 	frame = vswitch.OnVLAN(frame, vlan).Data
-	to := &unix.SockaddrLinklayer{Ifindex: device, Protocol: networkOrder(binary.BigEndian.Uint16(frame[12:]))}
+	to := &unix.SockaddrLinklayer{Ifindex: device, Protocol: networkOrder(packet.Type(frame))}
 	_ = p.conn.Control(func(fd uintptr) { _ = unix.Sendto(int(fd), frame, unix.MSG_DONTWAIT, to) }) // a failure shows as a missing answer
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/cilium/ebpf/asm"
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 )
 
@@ -42,7 +43,7 @@ const (
 	fieldVLAN     = 24
 )
 
-const packet = asm.R6
+const skb = asm.R6 // points to that struct
 
 // builder writes a program from nested conditions. It leaves out what can't be reached, because the kernel refuses that.
 type builder struct {
@@ -57,7 +58,7 @@ type builder struct {
 // begin starts a program that returns fallback unless it decides otherwise.
 func begin(fallback action) *builder {
 	b := &builder{fallback: fallback}
-	b.emit(asm.Mov.Reg(packet, asm.R1))
+	b.emit(asm.Mov.Reg(skb, asm.R1))
 	return b
 }
 
@@ -91,9 +92,9 @@ func (b *builder) when(test func(otherwise string), then func()) {
 // unlessForeign skips frames of a VLAN, which have a device of their own, and those that are meant for another machine.
 func (b *builder) unlessForeign(then func()) {
 	b.when(func(otherwise string) {
-		b.emit(asm.LoadMem(asm.R0, packet, fieldHasVLAN, asm.Word), asm.LoadMem(asm.R1, packet, fieldVLAN, asm.Word), asm.And.Imm(asm.R1, 0xfff),
+		b.emit(asm.LoadMem(asm.R0, skb, fieldHasVLAN, asm.Word), asm.LoadMem(asm.R1, skb, fieldVLAN, asm.Word), asm.And.Imm(asm.R1, 0xfff),
 			asm.Mul.Reg(asm.R0, asm.R1), asm.JNE.Imm(asm.R0, 0, otherwise),
-			asm.LoadMem(asm.R0, packet, fieldType, asm.Word), asm.JEq.Imm(asm.R0, unix.PACKET_OTHERHOST, otherwise))
+			asm.LoadMem(asm.R0, skb, fieldType, asm.Word), asm.JEq.Imm(asm.R0, unix.PACKET_OTHERHOST, otherwise))
 	}, then)
 }
 
@@ -101,7 +102,7 @@ func (b *builder) unlessForeign(then func()) {
 func (b *builder) ifFamily(f family, then func()) {
 	b.when(func(otherwise string) {
 		inNetworkOrder := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, f.etherType))
-		b.emit(asm.LoadMem(asm.R0, packet, fieldProtocol, asm.Word), asm.JNE.Imm(asm.R0, int32(inNetworkOrder), otherwise))
+		b.emit(asm.LoadMem(asm.R0, skb, fieldProtocol, asm.Word), asm.JNE.Imm(asm.R0, int32(inNetworkOrder), otherwise))
 		for _, part := range []struct {
 			to       slot
 			at, size int
@@ -114,7 +115,7 @@ func (b *builder) ifFamily(f family, then func()) {
 
 // copyBytes calls a helper that copies between the frame and a slot.
 func (b *builder) copyBytes(helper asm.BuiltinFunc, at int, s slot, size int) {
-	b.emit(asm.Mov.Reg(asm.R1, packet), asm.Mov.Imm(asm.R2, int32(at)), asm.Mov.Reg(asm.R3, asm.RFP), asm.Add.Imm(asm.R3, int32(s)),
+	b.emit(asm.Mov.Reg(asm.R1, skb), asm.Mov.Imm(asm.R2, int32(at)), asm.Mov.Reg(asm.R3, asm.RFP), asm.Add.Imm(asm.R3, int32(s)),
 		asm.Mov.Imm(asm.R4, int32(size)), asm.Mov.Imm(asm.R5, 0), helper.Call())
 }
 
@@ -152,7 +153,7 @@ func (b *builder) ifAmong(s slot, list []netip.Prefix, then func()) {
 
 // ifDiscovery tests whether a packet is ARP, or a neighbour solicitation or advertisement.
 func (b *builder) ifDiscovery(f family, then func()) {
-	const protocolAt, kindAt, solicitation, advertisement = 20, 54, 135, 136
+	const protocolAt, kindAt = 20, 54
 	within := func(at int, least, most int32, otherwise string) {
 		b.copyBytes(asm.FnSkbLoadBytes, at, scratch, 1) // after an error the byte is 0
 		b.emit(asm.LoadMem(asm.R0, asm.RFP, int16(scratch), asm.Byte), asm.JLT.Imm(asm.R0, least, otherwise), asm.JGT.Imm(asm.R0, most, otherwise))
@@ -160,7 +161,7 @@ func (b *builder) ifDiscovery(f family, then func()) {
 	b.when(func(otherwise string) {
 		if f != arp {
 			within(protocolAt, unix.IPPROTO_ICMPV6, unix.IPPROTO_ICMPV6, otherwise)
-			within(kindAt, solicitation, advertisement, otherwise)
+			within(kindAt, vswitch.NeighbourSolicitation, vswitch.NeighbourAdvertisement, otherwise)
 		}
 	}, then)
 }
@@ -183,12 +184,12 @@ func (b *builder) exit() {
 }
 
 // untag removes a tag that has only a priority.
-func (b *builder) untag() { b.emit(asm.Mov.Reg(asm.R1, packet), asm.FnSkbVlanPop.Call()) }
+func (b *builder) untag() { b.emit(asm.Mov.Reg(asm.R1, skb), asm.FnSkbVlanPop.Call()) }
 
 // copyTo sends a copy of the frame through a device, if that exists.
 func (b *builder) copyTo(d route.Device) {
 	if d.Index != 0 {
-		b.emit(asm.Mov.Reg(asm.R1, packet), asm.Mov.Imm(asm.R2, int32(d.Index)), asm.Mov.Imm(asm.R3, 0), asm.FnCloneRedirect.Call())
+		b.emit(asm.Mov.Reg(asm.R1, skb), asm.Mov.Imm(asm.R2, int32(d.Index)), asm.Mov.Imm(asm.R3, 0), asm.FnCloneRedirect.Call())
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
+	"tandem/internal/machine/packet"
 )
 
 var (
@@ -61,7 +62,7 @@ func fromGuest(source, destination netip.Addr, data byte) []byte {
 }
 
 // nextFrom returns the next packet that a device sends from an address.
-func (s *site) nextFrom(f *os.File, source netip.Addr) (p route.Packet, to vswitch.MAC) {
+func (s *site) nextFrom(f *os.File, source netip.Addr) (p packet.IP, to vswitch.MAC) {
 	s.Helper()
 	_ = f.SetReadDeadline(time.Now().Add(time.Minute))
 	for b := make([]byte, MaxFrame); ; {
@@ -69,7 +70,7 @@ func (s *site) nextFrom(f *os.File, source netip.Addr) (p route.Packet, to vswit
 		if err != nil {
 			s.Fatalf("nothing comes from %v: %v", source, err)
 		}
-		if p, ok := route.ParsePacket(b[tap.HeaderLen:n]); ok && p.From == source {
+		if p, ok := packet.InFrame(b[tap.HeaderLen:n]); ok && p.From == source {
 			return p, vswitch.MAC(b[tap.HeaderLen:])
 		}
 	}

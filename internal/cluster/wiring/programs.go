@@ -13,6 +13,7 @@ import (
 	"github.com/cilium/ebpf/asm"
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 )
 
@@ -93,7 +94,7 @@ func (p plan) fromUplink(d route.Device) asm.Instructions {
 					if f != ipv4 && g.lan.Index == d.Index {
 						asked := g.ip
 						if f == ipv6 {
-							asked = route.SolicitedNode(g.ip)
+							asked = vswitch.SolicitedNode(g.ip)
 						}
 						b.ifIn(destination, only(asked), func() {
 							b.untag()

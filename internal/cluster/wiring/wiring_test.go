@@ -15,6 +15,7 @@ import (
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
+	"tandem/internal/machine/packet"
 )
 
 // isolated reports whether the test runs in a network namespace of its own. If not, it runs the test in one.
@@ -73,7 +74,7 @@ func ping(to, from vswitch.MAC, source, destination netip.Addr) []byte {
 }
 
 // next returns the next IPv4 packet of a device. Filters run while a frame is written, so one that is dropped shows by the order.
-func (s *site) next(f *os.File) (p route.Packet, to vswitch.MAC) {
+func (s *site) next(f *os.File) (p packet.IP, to vswitch.MAC) {
 	s.Helper()
 	_ = f.SetReadDeadline(time.Now().Add(time.Minute))
 	for b := make([]byte, MaxFrame); ; {
@@ -81,7 +82,7 @@ func (s *site) next(f *os.File) (p route.Packet, to vswitch.MAC) {
 		if err != nil {
 			s.Fatal(err)
 		}
-		if p, ok := route.ParsePacket(b[tap.HeaderLen:n]); ok && p.To.Is4() && !isRefused(b) {
+		if p, ok := packet.InFrame(b[tap.HeaderLen:n]); ok && p.To.Is4() && !isRefused(b) {
 			return p, vswitch.MAC(b[tap.HeaderLen:])
 		}
 	}

@@ -67,12 +67,12 @@ func (f *Firewall) Admits(card event.DeviceID, frame []byte, now ft.Time, droppe
 	return false
 }
 
-func (f *Firewall) allows(p packet) bool {
+func (f *Firewall) allows(p summary) bool {
 	return len(f.rules) == 0 || slices.ContainsFunc(f.rules, func(r Rule) bool { return r.matches(p) })
 }
 
 // answers reports whether a packet belongs to a connection that the guest has opened.
-func (f *Firewall) answers(card event.DeviceID, p packet, now ft.Time) bool {
+func (f *Firewall) answers(card event.DeviceID, p summary, now ft.Time) bool {
 	e := f.table.find(flowOf(card, p.reversed()), now)
 	if e == nil || p.kind == echoRequest || p.flags&(syn|ack) == syn {
 		return false
@@ -83,7 +83,7 @@ func (f *Firewall) answers(card event.DeviceID, p packet, now ft.Time) bool {
 }
 
 // endedBy returns what a packet ends: ifClosed for a FIN, and ifReset for an RST.
-func endedBy(p packet, ifClosed, ifReset sides) sides {
+func endedBy(p summary, ifClosed, ifReset sides) sides {
 	switch {
 	case p.flags&rst != 0:
 		return ifReset
@@ -122,6 +122,6 @@ func (f *Firewall) Sent(card event.DeviceID, frame []byte, now ft.Time) {
 
 // opens reports whether a packet without a tracked connection starts one. A TCP connection that is older than the table, as after a
 // snapshot was resumed, is taken up if the guest seems to be its client.
-func opens(p packet) bool {
+func opens(p summary) bool {
 	return p.Protocol != tcp || p.flags&(syn|ack) == syn || p.flags&(syn|rst) == 0 && p.From.Port() >= firstClientPort
 }

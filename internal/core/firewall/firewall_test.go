@@ -12,7 +12,10 @@ import (
 	"tandem/internal/core/drops"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/vswitch"
+	"tandem/internal/machine/packet"
 )
+
+const fragment, destinations = packet.Fragment, packet.Destinations
 
 // family has the addresses of one IP version.
 type family struct {

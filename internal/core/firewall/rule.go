@@ -159,7 +159,7 @@ func Texts(rules []Rule) (texts []string) {
 }
 
 // matches reports whether the rule admits a packet for the guest.
-func (r Rule) matches(p packet) bool {
+func (r Rule) matches(p summary) bool {
 	within := func(n uint16) bool { return r.First <= n && n <= r.Last }
 	var named bool
 	switch r.Service {

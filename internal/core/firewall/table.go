@@ -18,7 +18,7 @@ type flow struct {
 }
 
 // flowOf returns the connection of a packet that the guest sends.
-func flowOf(card event.DeviceID, p packet) flow {
+func flowOf(card event.DeviceID, p summary) flow {
 	f := flow{card: byte(card), protocol: p.Protocol}
 	be.PutUint16(f.guestPort[:], p.From.Port())
 	be.PutUint16(f.peerPort[:], p.To.Port())

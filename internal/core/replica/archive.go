@@ -9,6 +9,7 @@ import (
 	"tandem/internal/core/history"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // restEvery is how often a primary that makes no entries tells the archive so.
@@ -211,17 +212,8 @@ func (a *archiver) emitted(o event.OutputBody) {
 
 // onlyAnswersProbe reports whether a frame is ARP or ICMP, which even an idle guest sends all the time.
 func onlyAnswersProbe(frame []byte) bool {
-	if len(frame) < 24 {
-		return false
-	}
-	switch kind := uint16(frame[12])<<8 | uint16(frame[13]); kind {
-	case 0x0800:
-		return frame[23] == 1
-	case 0x86dd:
-		return frame[20] == 58
-	default:
-		return kind == 0x0806
-	}
+	p, isIP := packet.InFrame(frame)
+	return isIP && (p.Protocol == packet.ICMP || p.Protocol == packet.ICMPv6) || packet.Type(frame) == packet.TypeARP
 }
 
 // archiveRepair sees a write to the primary's disk that is not the guest's, and that no replay repeats.

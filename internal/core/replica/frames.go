@@ -11,6 +11,7 @@ import (
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 	"tandem/internal/machine/virtio/net"
 )
 
@@ -125,9 +126,9 @@ func fit(o net.Offloads, frames []event.Frame, admits func([]byte) bool) []event
 		if len(f.Data) == 0 || !replay.Loggable(f) || len(out) >= maxFitted {
 			continue
 		}
-		kind, partial := f.Offload.GSOType, f.Offload.Flags&vswitch.NeedsChecksum != 0
-		large := kind != vswitch.GSONone
-		takesWhole := o.CSum && (kind == vswitch.GSOTCPv4 && o.TSO4 || kind == vswitch.GSOTCPv6 && o.TSO6)
+		kind, partial := f.Offload.GSOType, f.Offload.Flags&packet.NeedsChecksum != 0
+		large := kind != packet.GSONone
+		takesWhole := o.CSum && (kind == packet.GSOTCPv4 && o.TSO4 || kind == packet.GSOTCPv6 && o.TSO6)
 		switch {
 		case takesWhole && partial, !large && (o.CSum || !partial):
 			add(f)

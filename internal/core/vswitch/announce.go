@@ -2,16 +2,11 @@
 
 package vswitch
 
-import "encoding/binary"
+import (
+	"bytes"
+	"net/netip"
 
-// The size of an Ethernet header, and its types.
-const (
-	headerLen = 14
-
-	typeIPv4 = 0x0800
-	typeARP  = 0x0806
-	typeRARP = 0x8035
-	typeIPv6 = 0x86dd
+	"tandem/internal/machine/packet"
 )
 
 // Announce builds the frame with which a replica that has gone live says where
@@ -46,17 +41,24 @@ func IsARP(frame []byte) bool {
 func SourceIPv4(frame []byte) (ip [4]byte, ok bool) {
 	if a, isARP := ParseARP(frame); isARP && a.Op != RARPRequest {
 		ip = a.Sender.IP.As4()
-	} else if b, isIP := payloadOf(frame, typeIPv4, ipv4Len); isIP {
-		if ip = [4]byte(b[12:]); ip == [4]byte{} {
-			ip = requested(b)
+	} else if p, isIP := parseIP(frame); isIP && p.From.Is4() {
+		if ip = p.From.As4(); ip == [4]byte{} {
+			ip = requested(p)
 		}
 	}
 	return ip, ip != [4]byte{}
 }
 
+// SourceIPv6 returns the address that an IPv6 packet was sent from.
+func SourceIPv6(frame []byte) (ip [16]byte, ok bool) {
+	if p, isIP := parseIP(frame); isIP && p.From.Is6() {
+		return p.From.As16(), true
+	}
+	return ip, false
+}
+
 const (
-	ipv4Len     = 20                 // without options
-	bootpLen    = 8 + 236            // the headers of UDP and BOOTP
+	bootpLen    = 236
 	dhcpOptions = "\x63\x82\x53\x63" // RFC 2131 §3
 
 	// Options of RFC 2132.
@@ -68,15 +70,15 @@ const (
 
 // requested returns the address that a DHCPREQUEST is for: its sender has been offered it.
 // Some guests never send more than that before somebody talks to them.
-func requested(packet []byte) (ip [4]byte) {
-	const udp, serverPort = 17, 67
-	at := int(packet[0]&15) * 4
-	if packet[9] != udp || at < ipv4Len || len(packet) < at+bootpLen+len(dhcpOptions) ||
-		binary.BigEndian.Uint16(packet[at+2:]) != serverPort || string(packet[at+bootpLen:at+bootpLen+len(dhcpOptions)]) != dhcpOptions {
+func requested(p packet.IP) (ip [4]byte) {
+	const serverPort = 67
+	d, _ := p.Datagram()
+	options, isDHCP := bytes.CutPrefix(d.Data[min(bootpLen, len(d.Data)):], []byte(dhcpOptions))
+	if !isDHCP || d.To.Port() != serverPort {
 		return ip
 	}
 	request := false
-	for o := packet[at+bootpLen+len(dhcpOptions):]; len(o) >= 2; {
+	for o := options; len(o) >= 2; {
 		if o[0] == optionPad {
 			o = o[1:]
 			continue
@@ -94,4 +96,18 @@ func requested(packet []byte) (ip [4]byte) {
 		return [4]byte{}
 	}
 	return ip
+}
+
+// QueryIGMP builds a general query that asks all IPv4 hosts to report their multicast groups within 100 ms (RFC 3376 §4.1).
+// It comes from the address 0.0.0.0, which never becomes a LAN's querier (RFC 4541 §2.1.1).
+func QueryIGMP(from MAC) []byte {
+	routerAlert, query := []byte{0x94, 4, 0, 0}, []byte{0x11, 1, 11: 0}
+	return packet.Message{From: netip.IPv4Unspecified(), To: netip.AddrFrom4([4]byte{224, 0, 0, 1}), Protocol: packet.IGMP, Payload: query,
+		Hops: 1, Options: routerAlert}.Frame(MAC{1, 0, 0x5e, 0, 0, 1}, from)
+}
+
+// QueryMLD is QueryIGMP for IPv6 (RFC 3810 §5.1), whose neighbour discovery depends on multicast groups.
+func QueryMLD(from MAC) []byte {
+	routerAlert, query := []byte{packet.ICMPv6, 0, 5, 2, 0, 0, 1, 0}, []byte{130, 5: 100, 27: 0}
+	return packet.Message{From: from.linkLocal(), To: AllNodes.IP, Protocol: packet.ICMPv6, Payload: query, Hops: 1, Options: routerAlert}.Frame(AllNodes.MAC, from)
 }

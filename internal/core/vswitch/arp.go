@@ -5,6 +5,8 @@ package vswitch
 import (
 	"net/netip"
 	"slices"
+
+	"tandem/internal/machine/packet"
 )
 
 // Operations of ARP (RFC 826) and RARP (RFC 903).
@@ -19,12 +21,6 @@ const arpLen = 28
 // arpPrefix is hardware type 1, protocol IPv4, and their address lengths.
 var arpPrefix = [6]byte{0, 1, 0x08, 0x00, 6, 4}
 
-// Station is one end of an exchange of ARP or neighbour discovery.
-type Station struct {
-	MAC MAC
-	IP  netip.Addr
-}
-
 // ARP is a packet of ARP or RARP for IPv4 over Ethernet. All of tandem reads and writes such packets through this type.
 type ARP struct {
 	Op             uint16
@@ -34,25 +30,16 @@ type ARP struct {
 // ParseARP reads the packet in a frame, which may have a VLAN tag.
 func ParseARP(frame []byte) (a ARP, ok bool) {
 	frame = skipTag(frame)
-	if len(frame) < headerLen+arpLen || [6]byte(frame[headerLen:]) != arpPrefix {
+	if len(frame) < packet.EthernetLen+arpLen || [6]byte(frame[packet.EthernetLen:]) != arpPrefix {
 		return ARP{}, false
 	}
-	b := frame[headerLen:]
+	b := frame[packet.EthernetLen:]
 	station := func(b []byte) Station { return Station{MAC(b), netip.AddrFrom4([4]byte(b[6:]))} }
 	a = ARP{be.Uint16(b[6:]), station(b[8:]), station(b[18:])}
-	if be.Uint16(frame[12:]) != a.etherType() {
+	if packet.Type(frame) != a.etherType() {
 		return ARP{}, false
 	}
 	return a, true
-}
-
-// HasARP reports whether a frame carries ARP or RARP behind the tags that IPPacket skips.
-func HasARP(frame []byte) bool {
-	if len(frame) < headerLen {
-		return false
-	}
-	_, etherType := etherPayload(frame)
-	return etherType == typeARP || etherType == typeRARP
 }
 
 // Frame encodes the packet in a frame from its sender. An IP address that is not set becomes 0.0.0.0.
@@ -62,7 +49,7 @@ func (a ARP) Frame(to MAC) []byte {
 		ip := s.IP.As16()
 		b = append(append(b, s.MAC[:]...), ip[12:]...)
 	}
-	return ethernet(to, a.Sender.MAC, a.etherType(), b)
+	return packet.Ethernet(to, a.Sender.MAC, a.etherType(), b)
 }
 
 // Reply builds the frame that answers a request with a MAC address.
@@ -80,7 +67,7 @@ func (a ARP) SeeksNeighbour() bool {
 
 func (a ARP) etherType() uint16 {
 	if a.Op == RARPRequest {
-		return typeRARP
+		return packet.TypeRARP
 	}
-	return typeARP
+	return packet.TypeARP
 }

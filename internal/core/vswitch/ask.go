@@ -4,7 +4,8 @@ package vswitch
 
 import (
 	"net/netip"
-	"slices"
+
+	"tandem/internal/machine/packet"
 )
 
 // The questions by which a host finds out whether a guest answers. All go to the guest's own MAC address, so nobody else sees them.
@@ -38,27 +39,27 @@ const PingID = 0x7464
 
 // AskPing builds an ICMP echo request.
 func AskPing(from MAC, fromIP [4]byte, to MAC, ip [4]byte) []byte {
-	request := withChecksum([]byte{8, 0, 0, 0, PingID >> 8, PingID & 0xff, 0, 0}, 2, 0)
-	return ethernet(to, from, typeIPv4, ipv4Packet(fromIP, ip, protocolICMP, nil, request))
+	request := []byte{8, 0, 0, 0, PingID >> 8, PingID & 0xff, 0, 0}
+	return packet.Message{From: netip.AddrFrom4(fromIP), To: netip.AddrFrom4(ip), Protocol: packet.ICMP, Payload: request, Hops: 1}.Frame(to, from)
 }
 
 // AskNeighbor builds a neighbour solicitation for an IPv6 address (RFC 4861 §4.3).
 func AskNeighbor(from, to MAC, ip [16]byte) []byte {
-	request := slices.Concat([]byte{135, 7: 0}, ip[:], []byte{1, 1}, from[:])
-	return ethernet(to, from, typeIPv6, icmpv6Packet(linkLocal(from), ip, 255, nil, request))
+	return Station{from, from.linkLocal()}.Ask(Station{to, netip.AddrFrom16(ip)})
 }
 
-// Answer reads a guest's answer to one of these questions. The address has 4 or 16 bytes, and is nil for any other frame.
-func Answer(frame []byte) (ip []byte, isPing bool) {
-	const echoReply, neighborAdvertisement = 0, 136
+// Answer reads a guest's answer to one of these questions. The address is zero for any other frame.
+func Answer(frame []byte) (ip netip.Addr, isPing bool) {
+	const echoReply = 0
 	if a, _ := ParseARP(frame); a.Op == ARPReply && IsARP(frame) {
-		return a.Sender.IP.AsSlice(), false
+		return a.Sender.IP, false
 	}
-	if b, ok := payloadOf(frame, typeIPv4, ipv4Len+8); ok && b[0] == 0x45 && b[9] == protocolICMP && b[ipv4Len] == echoReply && be.Uint16(b[ipv4Len+4:]) == PingID {
-		return b[12:16], true
+	p, _ := parseIP(frame)
+	if b := p.Payload(); p.From.Is4() && p.Protocol == packet.ICMP && len(b) >= 8 && b[0] == echoReply && be.Uint16(b[4:]) == PingID {
+		return p.From, true
 	}
-	if b, ok := payloadOf(frame, typeIPv6, ipv6Len+24); ok && b[6] == protocolICMPv6 && b[ipv6Len] == neighborAdvertisement {
-		return b[ipv6Len+8:][:16], false
+	if kind, target := Discovery(p); kind == NeighbourAdvertisement {
+		return target, false
 	}
-	return nil, false
+	return ip, false
 }

@@ -4,7 +4,10 @@ package vswitch
 
 import (
 	"bytes"
+	"net/netip"
 	"slices"
+
+	"tandem/internal/machine/packet"
 )
 
 // Echo is a test frame. A copy of a VM sends it through its own tap, and the daemon of another machine sends it back.
@@ -32,10 +35,7 @@ const EchoPort = 7372
 // SmallEcho is a Size that holds any name, and that every LAN carries.
 const SmallEcho = 128
 
-const (
-	echoMagic = "tandem echo 1"
-	udpLen    = 8
-)
+const echoMagic = "tandem echo 1"
 
 // Frame encodes the Echo.
 func (e Echo) Frame() []byte {
@@ -43,24 +43,23 @@ func (e Echo) Frame() []byte {
 	if e.Reply {
 		reply = 1
 	}
-	udp := slices.Concat(make([]byte, udpLen), []byte(echoMagic), []byte{reply, byte(len(e.Host))}, []byte(e.Host))
-	udp = append(udp, make([]byte, max(0, e.Size-ipv4Len-len(udp)))...)
-	be.PutUint16(udp, EchoPort)
-	be.PutUint16(udp[2:], EchoPort)
-	be.PutUint16(udp[4:], uint16(len(udp)))
-	return ethernet(e.To, e.From, typeIPv4, ipv4Packet(EchoSource, EchoGroup, protocolUDP, nil, udp))
+	data := slices.Concat([]byte(echoMagic), []byte{reply, byte(len(e.Host))}, []byte(e.Host))
+	data = append(data, make([]byte, max(0, e.Size-packet.IPv4Len-packet.UDPLen-len(data)))...)
+	m := packet.Datagram{From: netip.AddrPortFrom(netip.AddrFrom4(EchoSource), EchoPort), To: netip.AddrPortFrom(netip.AddrFrom4(EchoGroup), EchoPort), Data: data}.Message()
+	m.Hops = 1
+	return m.Frame(e.To, e.From)
 }
 
 // ParseEcho reads a frame, which may have a VLAN tag. It is cheap for frames of any other kind.
 func ParseEcho(frame []byte) (e Echo, ok bool) {
-	const at = ipv4Len + udpLen + len(echoMagic)
-	b, ok := payloadOf(frame, typeIPv4, at+2)
-	if !ok || [4]byte(b[16:]) != EchoGroup || !bytes.HasPrefix(b[ipv4Len+udpLen:], []byte(echoMagic)) {
+	p, ok := parseIP(frame)
+	if !ok || p.To != netip.AddrFrom4(EchoGroup) || p.End > len(p.Bytes) {
 		return e, false
 	}
-	size, name := int(be.Uint16(b[2:])), int(b[at+1])
-	if size > len(b) || at+2+name > size || name > 63 {
+	d, _ := p.Datagram()
+	b, ok := bytes.CutPrefix(d.Data, []byte(echoMagic))
+	if !ok || len(b) < 2 || int(b[1]) > min(len(b)-2, 63) {
 		return e, false
 	}
-	return Echo{To: MAC(frame), From: MAC(frame[6:]), Reply: b[at] == 1, Host: string(b[at+2:][:name]), Size: size}, true
+	return Echo{To: MAC(frame), From: MAC(frame[6:]), Reply: b[0] == 1, Host: string(b[2:][:b[1]]), Size: p.End}, true
 }

@@ -2,7 +2,7 @@
 
 package vswitch
 
-import "encoding/binary"
+import "tandem/internal/machine/packet"
 
 // Carrier says how a frame carries data.
 type Carrier uint8
@@ -19,36 +19,28 @@ const (
 // Flow returns a hash of the connection that a frame belongs to, which is the same in both
 // directions. Connections with nearby ports differ in the hash's low bits.
 func Flow(b []byte) (hash uint32, c Carrier) {
-	const (
-		protocolUDP = 17
-		ack         = 0x10
-		control     = 0x17 // ACK, RST, SYN and FIN
-	)
-	if len(b) < headerLen {
+	if len(b) < packet.EthernetLen {
 		return 0, NoData
 	}
-	be := binary.BigEndian
-	ip, etherType := etherPayload(b)
-	var protocol byte
-	var ports, end int // the offsets of the TCP header, and of the packet's end
-	switch {
-	case etherType == typeIPv4 && len(b) >= ip+20:
-		protocol, ports, end = b[ip+9], ip+int(b[ip]&15)*4, ip+int(be.Uint16(b[ip+2:]))
-		hash = be.Uint32(b[ip+12:]) ^ be.Uint32(b[ip+16:])
-	case etherType == typeIPv6 && len(b) >= ip+40:
-		protocol, ports, end = b[ip+6], ip+40, ip+40+int(be.Uint16(b[ip+4:]))
-		hash = be.Uint32(b[ip+20:]) ^ be.Uint32(b[ip+36:])
+	at, etherType := packet.SkipTags(b)
+	p, ok := packet.ParseIP(b[at:])
+	if !ok || etherType != packet.TypeOf(p.From) {
+		return 0, Stream
 	}
-	if protocol == protocolUDP {
+	from, to := p.From.As16(), p.To.As16()
+	hash = be.Uint32(from[12:]) ^ be.Uint32(to[12:])
+	if p.Protocol == packet.UDP {
 		return hash, Datagram
 	}
-	if protocol != protocolTCP || len(b) < ports+4 {
+	if p.Protocol != packet.TCP || len(p.Bytes) < p.Start+packet.TCPLen {
 		return hash, Stream
 	}
 	// Linux gives even ports to connect(2), so the lowest bit says little and is moved up.
-	sum := uint32(be.Uint16(b[ports:])) + uint32(be.Uint16(b[ports+2:]))
+	fromPort, toPort := packet.Ports(p.Bytes[p.Start:])
+	sum := uint32(fromPort) + uint32(toPort)
 	hash += sum>>1 + sum&1<<5
-	if ports >= ip+20 && len(b) >= ports+20 && b[ports+13]&control == ack && ports+int(b[ports+12]>>4)*4 == end {
+	const control = packet.ACK | packet.RST | packet.SYN | packet.FIN
+	if flags, length := packet.TCPHeader(p.Bytes[p.Start:]); flags&control == packet.ACK && p.Start+length == p.End {
 		return hash, NoData
 	}
 	return hash, Stream

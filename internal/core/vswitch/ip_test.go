@@ -8,6 +8,8 @@ import (
 
 	"gvisor.dev/gvisor/pkg/tcpip/checksum"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
+
+	"tandem/internal/machine/packet"
 )
 
 // Another IP stack finds the lengths, checksums and types of our packets right.
@@ -15,16 +17,16 @@ func TestPacketsAreValid(t *testing.T) {
 	from, to := MAC{2, 1}, MAC{2, 2}
 	for name, frame := range map[string][]byte{"IGMP": QueryIGMP(from), "ping": AskPing(from, [4]byte{10, 0, 0, 1}, to, [4]byte{10, 0, 0, 2}),
 		"echo": Echo{To: to, From: from, Host: "a", Size: 1500}.Frame()} {
-		ip := header.IPv4(frame[headerLen:])
+		ip := header.IPv4(frame[packet.EthernetLen:])
 		if !ip.IsValid(len(ip)) || !ip.IsChecksumValid() || int(ip.TotalLength()) != len(ip) || name != "echo" && checksum.Checksum(ip.Payload(), 0) != 0xffff {
 			t.Errorf("%s: % x", name, frame)
 		}
 	}
 	for kind, frame := range map[header.ICMPv6Type][]byte{header.ICMPv6MulticastListenerQuery: QueryMLD(from),
 		header.ICMPv6NeighborSolicit: AskNeighbor(from, to, netip.MustParseAddr("fe80::2").As16())} {
-		ip := header.IPv6(frame[headerLen:])
+		ip := header.IPv6(frame[packet.EthernetLen:])
 		icmp := header.ICMPv6(ip.Payload())
-		if ip.NextHeader() == hopByHop {
+		if ip.NextHeader() == packet.HopByHop {
 			icmp = icmp[8:]
 		}
 		want := header.ICMPv6Checksum(header.ICMPv6ChecksumParams{Header: icmp, Src: ip.SourceAddress(), Dst: ip.DestinationAddress()})

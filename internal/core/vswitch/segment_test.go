@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // spec describes a frame to build.
@@ -36,7 +37,7 @@ func (s spec) build() event.Frame {
 	if s.v6 {
 		b = append(b, 0x86, 0xdd, 0x60, 0, 0, 0)
 		b = binary.BigEndian.AppendUint16(b, uint16(s.ipOptions+tcpLen))
-		next := byte(protocolTCP)
+		next := byte(packet.TCP)
 		if s.ipOptions > 0 {
 			next = 0
 		}
@@ -46,13 +47,13 @@ func (s spec) build() event.Frame {
 		}
 		if s.ipOptions > 0 {
 			ext := make([]byte, s.ipOptions)
-			ext[0], ext[1] = protocolTCP, byte(s.ipOptions/8-1)
+			ext[0], ext[1] = packet.TCP, byte(s.ipOptions/8-1)
 			b = append(b, ext...)
 		}
 	} else {
 		b = append(b, 0x08, 0, byte(0x45+s.ipOptions/4), 0)
 		b = binary.BigEndian.AppendUint16(b, uint16(20+s.ipOptions+tcpLen))
-		b = append(b, 0xff, 0xfe, 0x40, 0, 64, protocolTCP, 0, 0, 10, 0, 0, 1, 10, 0, 0, 2)
+		b = append(b, 0xff, 0xfe, 0x40, 0, 64, packet.TCP, 0, 0, 10, 0, 0, 1, 10, 0, 0, 2)
 		b = append(b, bytes.Repeat([]byte{1}, s.ipOptions)...)
 	}
 	tcp := len(b)
@@ -62,12 +63,12 @@ func (s spec) build() event.Frame {
 		b = append(b, byte(i*7+i>>8))
 	}
 	f := event.Frame{Data: b}
-	f.Offload = event.Offload{Flags: NeedsChecksum, CsumStart: uint16(tcp), CsumOffset: 16, HdrLen: 1, GSOType: GSOTCPv4, GSOSize: uint16(s.gsoSize)}
+	f.Offload = event.Offload{Flags: packet.NeedsChecksum, CsumStart: uint16(tcp), CsumOffset: 16, HdrLen: 1, GSOType: packet.GSOTCPv4, GSOSize: uint16(s.gsoSize)}
 	if s.v6 {
-		f.Offload.GSOType = GSOTCPv6
+		f.Offload.GSOType = packet.GSOTCPv6
 	}
 	if s.gsoSize == 0 {
-		f.Offload.GSOType = GSONone
+		f.Offload.GSOType = packet.GSONone
 	}
 	// The partial checksum is the folded pseudo-header (Virtio 1.2 §5.1.6.2.1).
 	binary.BigEndian.PutUint16(b[tcp+16:], onesSum(pseudoHeader(b, tcp)))
@@ -102,16 +103,16 @@ func pseudoHeader(b []byte, tcp int) []byte {
 	ip := b[ipStart(b):]
 	n := len(b) - tcp
 	if ip[0]>>4 == 6 {
-		return append(append([]byte(nil), ip[8:40]...), 0, 0, byte(n>>8), byte(n), 0, 0, 0, protocolTCP)
+		return append(append([]byte(nil), ip[8:40]...), 0, 0, byte(n>>8), byte(n), 0, 0, 0, packet.TCP)
 	}
-	return append(append([]byte(nil), ip[12:20]...), 0, protocolTCP, byte(n>>8), byte(n))
+	return append(append([]byte(nil), ip[12:20]...), 0, packet.TCP, byte(n>>8), byte(n))
 }
 
 // Segments of every shape of frame are what a sender without offload would have
 // sent: lengths, ids, sequence numbers, flags and checksums, recomputed here, and
 // the payload comes out whole.
 func TestSegment(t *testing.T) {
-	const flags = flagFIN | flagPSH | flagCWR | 0x10 // and ACK
+	const flags = packet.FIN | packet.PSH | packet.CWR | 0x10 // and ACK
 	for _, s := range []spec{
 		{payload: 10_000, gsoSize: 1448, tcpOptions: 12, flags: flags},
 		{payload: 1448, gsoSize: 1448, tcpOptions: 12, flags: flags},
@@ -204,10 +205,10 @@ func checkHeaders(t *testing.T, s spec, b []byte, tcp, i, n int) {
 	}
 	want := s.flags
 	if i > 0 {
-		want &^= flagCWR
+		want &^= packet.CWR
 	}
 	if i < n-1 {
-		want &^= flagFIN | flagPSH
+		want &^= packet.FIN | packet.PSH
 	}
 	if b[tcp+13] != want {
 		t.Errorf("segment %d of %d: flags %#x, want %#x", i, n, b[tcp+13], want)
@@ -226,7 +227,7 @@ func TestComplete(t *testing.T) {
 			t.Errorf("payload %d: TCP checksum", payload)
 		}
 	}
-	zero := event.Frame{Data: make([]byte, 60), Offload: event.Offload{Flags: NeedsChecksum, CsumStart: 34, CsumOffset: 6}}
+	zero := event.Frame{Data: make([]byte, 60), Offload: event.Offload{Flags: packet.NeedsChecksum, CsumStart: 34, CsumOffset: 6}}
 	zero.Data[34], zero.Data[35] = 0xff, 0xff
 	Segment(zero, func(b []byte) {
 		if binary.BigEndian.Uint16(b[40:]) != 0xffff {
@@ -254,7 +255,7 @@ func TestSegmentRefuses(t *testing.T) {
 		{"GSO size 0", func(f *event.Frame) { f.Offload.GSOSize = 0 }},
 		{"GSO size 7", func(f *event.Frame) { f.Offload.GSOSize = 7 }},
 		{"UDP fragmentation", func(f *event.Frame) { f.Offload.GSOType = 3 }},
-		{"IPv6 said, IPv4 sent", func(f *event.Frame) { f.Offload.GSOType = GSOTCPv6 }},
+		{"IPv6 said, IPv4 sent", func(f *event.Frame) { f.Offload.GSOType = packet.GSOTCPv6 }},
 		{"not TCP", func(f *event.Frame) { f.Data[14+9] = 17 }},
 		{"fragment", func(f *event.Frame) { f.Data[14+7] = 1 }},
 		{"IHL 4", func(f *event.Frame) { f.Data[14] = 0x44 }},
@@ -284,7 +285,7 @@ func FuzzSegment(f *testing.F) {
 
 func hostile(t *testing.T, data []byte, flags, gsoType uint8, gsoSize, csumStart, csumOffset uint16) {
 	f := event.Frame{Data: data, Offload: event.Offload{Flags: flags, GSOType: gsoType, GSOSize: gsoSize, CsumStart: csumStart, CsumOffset: csumOffset}}
-	if _, c := Flow(data); c == NoData && len(data) >= headerLen && len(data) < 54 {
+	if _, c := Flow(data); c == NoData && len(data) >= packet.EthernetLen && len(data) < 54 {
 		t.Fatalf("%d bytes count as a TCP acknowledgement", len(data))
 	}
 	n := 0

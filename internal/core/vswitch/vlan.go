@@ -3,9 +3,8 @@
 package vswitch
 
 import (
-	"encoding/binary"
-
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // A VLAN tag (IEEE 802.1Q §9) follows the two addresses: its EtherType, a priority and the VLAN's ID.
@@ -14,7 +13,6 @@ const (
 	MaxVLAN = 4094
 
 	addressesLen = 12
-	typeVLAN     = 0x8100
 	idMask       = 0xfff
 )
 
@@ -23,19 +21,19 @@ func VLAN(frame []byte) uint16 {
 	if !tagged(frame) {
 		return 0
 	}
-	return binary.BigEndian.Uint16(frame[headerLen:]) & idMask
+	return be.Uint16(frame[packet.EthernetLen:]) & idMask
 }
 
 func tagged(frame []byte) bool {
-	return len(frame) >= headerLen+TagLen && binary.BigEndian.Uint16(frame[addressesLen:]) == typeVLAN
+	return len(frame) >= packet.EthernetLen+TagLen && packet.Type(frame) == packet.TypeVLAN
 }
 
 // AddTag copies a frame into buf, which must be TagLen bytes longer, and gives it a VLAN's tag.
 func AddTag(buf []byte, f event.Frame, id uint16) event.Frame {
 	copy(buf, f.Data[:addressesLen])
-	binary.BigEndian.PutUint32(buf[addressesLen:], typeVLAN<<16|uint32(id))
+	be.PutUint32(buf[addressesLen:], packet.TypeVLAN<<16|uint32(id))
 	copy(buf[addressesLen+TagLen:], f.Data[addressesLen:])
-	if f.Offload.Flags&NeedsChecksum != 0 {
+	if f.Offload.Flags&packet.NeedsChecksum != 0 {
 		f.Offload.CsumStart += TagLen
 	}
 	if f.Offload.HdrLen != 0 {
@@ -48,8 +46,8 @@ func AddTag(buf []byte, f event.Frame, id uint16) event.Frame {
 // RemoveTag removes a VLAN's tag by overwriting the frame. It reports false for a frame of another
 // VLAN, or of none.
 func RemoveTag(f event.Frame, id uint16) (event.Frame, bool) {
-	partial := f.Offload.Flags&NeedsChecksum != 0
-	if VLAN(f.Data) != id || partial && f.Offload.CsumStart < headerLen+TagLen {
+	partial := f.Offload.Flags&packet.NeedsChecksum != 0
+	if VLAN(f.Data) != id || partial && f.Offload.CsumStart < packet.EthernetLen+TagLen {
 		return event.Frame{}, false
 	}
 	copy(f.Data[TagLen:], f.Data[:addressesLen])
@@ -78,3 +76,6 @@ func skipTag(frame []byte) []byte {
 	}
 	return frame
 }
+
+// parseIP reads the packet in a frame that may have one tag.
+func parseIP(frame []byte) (packet.IP, bool) { return packet.InFrame(skipTag(frame)) }

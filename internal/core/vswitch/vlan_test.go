@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // A tag moves a frame's offsets, and removing it restores the frame. Other VLANs' frames are refused.
 func TestTags(t *testing.T) {
-	plain := event.Frame{Data: GratuitousARP(MAC{2, 1}, [4]byte{10, 0, 0, 1}), Offload: event.Offload{Flags: NeedsChecksum, CsumStart: 34, CsumOffset: 6, HdrLen: 42}}
+	plain := event.Frame{Data: GratuitousARP(MAC{2, 1}, [4]byte{10, 0, 0, 1}), Offload: event.Offload{Flags: packet.NeedsChecksum, CsumStart: 34, CsumOffset: 6, HdrLen: 42}}
 	f := AddTag(make([]byte, len(plain.Data)+TagLen), plain, 0x123)
 	if !bytes.Equal(f.Data[12:18], []byte{0x81, 0, 0x01, 0x23, 0x08, 0x06}) || f.Offload.CsumStart != 38 || f.Offload.HdrLen != 46 {
 		t.Fatalf("tagged: % x, %+v", f.Data, f.Offload)
@@ -30,9 +31,9 @@ func TestTags(t *testing.T) {
 // A guest can't aim an offloaded checksum at its MAC addresses or at a VLAN tag, be that its own or one that is added later.
 func TestChecksumKeepsTheTag(t *testing.T) {
 	plain := GratuitousARP(MAC{2}, [4]byte{10, 0, 0, 9})
-	for payload, frame := range map[uint16][]byte{headerLen: plain, headerLen + TagLen: OnVLAN(plain, 7).Data} {
+	for payload, frame := range map[uint16][]byte{packet.EthernetLen: plain, packet.EthernetLen + TagLen: OnVLAN(plain, 7).Data} {
 		for start := range payload + 1 {
-			if Check(event.Frame{Offload: event.Offload{Flags: NeedsChecksum, CsumStart: start}, Data: frame}) != (start == payload) {
+			if Check(event.Frame{Offload: event.Offload{Flags: packet.NeedsChecksum, CsumStart: start}, Data: frame}) != (start == payload) {
 				t.Errorf("a checksum at %d is misjudged in a frame whose payload is at %d", start, payload)
 			}
 		}

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package vswitch is a learning Ethernet switch as a function of frames.
+// Package vswitch is a learning Ethernet switch as a function of frames. It also has the frames with which stations find each other:
+// ARP, neighbour discovery and our test frames.
 //
 // A frame and its port go in, the ports that must have it come out; time is a
 // count given with each call. What a physical switch does for the paper's
@@ -16,11 +17,15 @@
 package vswitch
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
+
+var be = binary.BigEndian
 
 // MAC is an Ethernet address.
 type MAC [6]byte
@@ -267,7 +272,7 @@ func (s *Switch) Forward(now Time, from PortID, frame []byte, out []PortID) []Po
 		return out
 	}
 	n := len(out)
-	if len(frame) >= headerLen && s.learn(now, p, frame) {
+	if len(frame) >= packet.EthernetLen && s.learn(now, p, frame) {
 		out = s.route(now, p, MAC(frame[0:6]), out)
 	}
 	if len(out) > n {

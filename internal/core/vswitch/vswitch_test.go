@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // Each scenario is a list of lines "operation -> result". Addresses are written
@@ -295,7 +298,7 @@ func TestBounds(t *testing.T) {
 func TestAnnounced(t *testing.T) {
 	m := mac("5")
 	notGratuitous := GratuitousARP(m, [4]byte{10, 0, 0, 1})
-	notGratuitous[headerLen+27]++
+	notGratuitous[packet.EthernetLen+27]++
 	for _, c := range []struct {
 		name  string
 		frame []byte
@@ -304,7 +307,7 @@ func TestAnnounced(t *testing.T) {
 		{"RARP", Announce(m), true},
 		{"gratuitous ARP", GratuitousARP(m, [4]byte{10, 0, 0, 1}), true},
 		{"ARP request", notGratuitous, false},
-		{"short", Announce(m)[:headerLen+arpLen-1], false},
+		{"short", Announce(m)[:packet.EthernetLen+arpLen-1], false},
 		{"IPv4", frame("5", "*"), false},
 		{"group", Announce(Broadcast), false},
 	} {
@@ -327,24 +330,20 @@ func BenchmarkForward(b *testing.B) {
 
 // dhcp is what a client without an address sends.
 func dhcp(kind byte, options ...byte) []byte {
-	b := make([]byte, headerLen+ipv4Len+bootpLen)
-	b[12], b[13] = 0x08, 0x00
-	b[headerLen], b[headerLen+9] = 0x45, 17
-	b[headerLen+ipv4Len+3] = 67
-	b = append(b, dhcpOptions...)
-	return append(append(b, optionPad, optionType, 1, kind), options...)
+	message := slices.Concat(make([]byte, bootpLen), []byte(dhcpOptions), []byte{optionPad, optionType, 1, kind}, options)
+	return packet.Datagram{From: netip.MustParseAddrPort("0.0.0.0:68"), To: netip.MustParseAddrPort("255.255.255.255:67"), Data: message}.Frame(Broadcast, MAC{})
 }
 
 func TestSourceIPv4(t *testing.T) {
 	is, asked := [4]byte{10, 0, 0, 7}, []byte{optionRequested, 4, 10, 0, 0, 7, 255}
-	packet := dhcp(dhcpRequest)
-	copy(packet[headerLen+12:], is[:])
+	addressed := dhcp(dhcpRequest)
+	copy(addressed[packet.EthernetLen+12:], is[:])
 	for _, c := range []struct {
 		name  string
 		frame []byte
 		ok    bool
 	}{
-		{"packet", packet, true},
+		{"packet", addressed, true},
 		{"ARP", GratuitousARP(mac("5"), is), true},
 		{"RARP", Announce(mac("5")), false},
 		{"DHCPREQUEST", dhcp(dhcpRequest, asked...), true},

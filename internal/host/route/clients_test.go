@@ -21,6 +21,7 @@ import (
 	"tandem/internal/base/tooltest"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // guestRoot runs the script $3 in a copy of this machine's root, which is kept in memory at $1 and has the packages from the directory $2.
@@ -119,7 +120,7 @@ func serveCard(t *testing.T, cfg Config) <-chan netip.Addr {
 	}
 	sent := make(chan netip.Addr, 1000)
 	g := newGateway(cfg, guestMAC, func(f event.Frame) {
-		p, _ := ParsePacket(f.Data)
+		p, _ := packet.InFrame(f.Data)
 		sent <- p.To
 	})
 	go func() {

@@ -3,7 +3,6 @@
 package route
 
 import (
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -12,7 +11,10 @@ import (
 	"github.com/insomniacslk/dhcp/dhcpv4"
 	"github.com/insomniacslk/dhcp/dhcpv6"
 	"github.com/insomniacslk/dhcp/iana"
-	"golang.org/x/sys/unix"
+
+	"tandem/internal/core/vswitch"
+	"tandem/internal/machine/packet"
+	"tandem/internal/services/dhcp"
 )
 
 // The gateway tells the guest its addresses. The card has them, so the gateway keeps no leases.
@@ -38,24 +40,17 @@ func ofFamily(list []netip.Addr, is4 bool) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(list), func(ip netip.Addr) bool { return ip.Is4() != is4 })
 }
 
-func asIPs(list []netip.Addr) (ips []net.IP) {
-	for _, ip := range list {
-		ips = append(ips, ip.AsSlice())
-	}
-	return ips
-}
-
 // handleDHCP answers a datagram if it comes from a DHCP client, and reports whether it does.
-func (g *gateway) handleDHCP(d datagram) bool {
-	ip, has := g.own(d.to.Addr().Is4())
-	switch is4 := d.to.Addr().Is4(); {
-	case is4 && d.from.Port() == dhcpv4.ClientPort && d.to.Port() == dhcpv4.ServerPort:
-		if request, err := dhcpv4.FromBytes(d.data); err == nil && has {
+func (g *gateway) handleDHCP(d packet.Datagram) bool {
+	ip, has := g.own(d.To.Addr().Is4())
+	switch is4 := d.To.Addr().Is4(); {
+	case is4 && d.From.Port() == dhcpv4.ClientPort && d.To.Port() == dhcpv4.ServerPort:
+		if request, ok := dhcp.Parse(d.Data); ok && has && request.AsksForAddress() {
 			g.lease4(request, ip)
 		}
-	case !is4 && d.to.Port() == dhcpv6.DefaultServerPort && d.to.Addr().IsMulticast():
-		if request, err := dhcpv6.MessageFromBytes(d.data); err == nil && has {
-			g.lease6(request, ip, d.from)
+	case !is4 && d.To.Port() == dhcpv6.DefaultServerPort && d.To.Addr().IsMulticast():
+		if request, err := dhcpv6.MessageFromBytes(d.Data); err == nil && has {
+			g.lease6(request, ip, d.From)
 		}
 	default:
 		return false
@@ -63,43 +58,21 @@ func (g *gateway) handleDHCP(d datagram) bool {
 	return true
 }
 
-// lease4 answers a request (RFC 2131 §4.3).
-func (g *gateway) lease4(request *dhcpv4.DHCPv4, ip netip.Addr) {
-	router, server, kind := gateway4(ip), g.sender4(ip), dhcpv4.MessageTypeAck
-	options := []dhcpv4.Modifier{dhcpv4.WithYourIP(ip.AsSlice()), dhcpv4.WithLeaseTime(uint32(leaseFor(request).Seconds())), dhcpv4.WithNetmask(net.CIDRMask(31, 32)),
-		dhcpv4.WithRouter(router.AsSlice()), dhcpv4.WithGeneric(dhcpv4.OptionInterfaceMTU, be.AppendUint16(nil, uint16(g.MTU))),
-		dhcpv4.WithOption(dhcpv4.OptRenewTimeValue(renewTime)), dhcpv4.WithOption(dhcpv4.OptRebindingTimeValue(rebindTime)),
+// lease4 answers a client that asks for an address.
+func (g *gateway) lease4(request dhcp.Request, ip netip.Addr) {
+	s := dhcp.Server{Address: g.sender4(ip), Router: gateway4(ip), Bits: 31, DNS: ofFamily(g.nameServers(), true), MTU: g.MTU,
+		LeaseTime: leaseFor(request), RenewTime: renewTime, RebindTime: rebindTime, AlwaysBroadcasts: true,
 		// A subnet of two addresses has no broadcast address of its own (RFC 3021 §2.2). Without this option, dhclient and dhcpcd take
 		// the odd address for it, and Linux refuses that as a router.
-		dhcpv4.WithOption(dhcpv4.OptBroadcastAddress(net.IPv4bcast))}
-	if servers := ofFamily(g.nameServers(), true); len(servers) > 0 {
-		options = append(options, dhcpv4.WithDNS(asIPs(servers)...))
+		Broadcast: dhcp.Everybody}
+	if request.IsRefused(ip) && isRoutable(request.Has) { // a client that renews a lease from before a change listens only to the server of that lease
+		s.Address = g.sender4(request.Has)
 	}
-	holds := request.ClientIPAddr.Equal(ip.AsSlice())
-	switch asked := request.MessageType(); {
-	case asked == dhcpv4.MessageTypeDiscover:
-		kind = dhcpv4.MessageTypeOffer
-	case asked != dhcpv4.MessageTypeRequest:
-		return
-	case !holds && !request.RequestedIPAddress().Equal(ip.AsSlice()): // a lease from another network, or from before a change
-		kind, options = dhcpv4.MessageTypeNak, nil
-		if old, _ := netip.AddrFromSlice(request.ClientIPAddr.To4()); isRoutable(old) { // a client that renews listens only to the server of its lease
-			server = g.sender4(old)
-		}
-	}
-	reply, err := dhcpv4.NewReplyFromRequest(request, append(options, dhcpv4.WithMessageType(kind), dhcpv4.WithOption(dhcpv4.OptServerIdentifier(server.AsSlice())))...)
-	if err != nil {
-		return
-	}
-	to := netip.AddrFrom4([4]byte{255, 255, 255, 255})
-	if holds {
-		to, reply.ClientIPAddr = ip, ip.AsSlice()
-	}
-	g.reply(datagram{netip.AddrPortFrom(server, dhcpv4.ServerPort), netip.AddrPortFrom(to, dhcpv4.ClientPort), reply.ToBytes()}.frame(g.guest, GatewayMAC))
+	g.reply(s.Answer(request, ip).Frame(g.guest, GatewayMAC))
 }
 
 // leaseFor returns how long a lease lasts. BusyBox's client ignores the time for its renewal, and renews after half of the lease.
-func leaseFor(request *dhcpv4.DHCPv4) time.Duration {
+func leaseFor(request dhcp.Request) time.Duration {
 	if strings.HasPrefix(request.ClassIdentifier(), "udhcp ") {
 		return 2 * renewTime
 	}
@@ -117,7 +90,7 @@ func (g *gateway) lease6(request *dhcpv6.Message, ip netip.Addr, client netip.Ad
 	reply.AddOption(dhcpv6.OptClientID(id))
 	reply.AddOption(dhcpv6.OptServerID(&dhcpv6.DUIDLL{HWType: iana.HWTypeEthernet, LinkLayerAddr: GatewayMAC[:]}))
 	if servers := ofFamily(g.nameServers(), false); len(servers) > 0 {
-		reply.AddOption(dhcpv6.OptDNS(asIPs(servers)...))
+		reply.AddOption(dhcpv6.OptDNS(dhcp.IPs(servers)...))
 	}
 	wanted := request.Options.OneIANA()
 	var stale []*dhcpv6.OptIAAddress // from another network
@@ -141,7 +114,7 @@ func (g *gateway) lease6(request *dhcpv6.Message, ip netip.Addr, client netip.Ad
 		reply.AddOption(status)
 	default:
 	}
-	g.reply(datagram{netip.AddrPortFrom(gateway6, dhcpv6.DefaultServerPort), client, reply.ToBytes()}.frame(g.guest, GatewayMAC))
+	g.reply(packet.Datagram{From: netip.AddrPortFrom(gateway6, dhcpv6.DefaultServerPort), To: client, Data: reply.ToBytes()}.Frame(g.guest, GatewayMAC))
 }
 
 // leaseOf gives a client its address, and takes a stale one away.
@@ -154,20 +127,20 @@ func leaseOf(id [4]byte, ip netip.Addr, stale []*dhcpv6.OptIAAddress) *dhcpv6.Op
 	return lease
 }
 
-// advertise tells a guest with IPv6 its router, and to ask DHCPv6 for its address (RFC 4861 §4.2).
+// advertise tells a guest with IPv6 its router, and to ask DHCPv6 for its address (RFC 4861 §4.2, RFC 8106 §5.1).
 func (g *gateway) advertise() {
 	if _, has := g.own(false); !has {
 		return
 	}
-	const managed = 0xc0
+	const routerAdvertisement, managed, optionMTU, optionDNS = 134, 0xc0, 5, 25
 	lifetime := routerTime.Seconds()
-	message := slices.Concat(be.AppendUint16([]byte{routerAdvertisement, 4: usualHops, managed}, uint16(lifetime)), make([]byte, 8),
-		[]byte{optionSourceMAC, 1}, GatewayMAC[:], be.AppendUint32([]byte{optionMTU, 1, 0, 0}, uint32(g.MTU)))
+	message := slices.Concat(be.AppendUint16([]byte{routerAdvertisement, 4: packet.UsualHops, managed}, uint16(lifetime)), make([]byte, 8),
+		[]byte{vswitch.OptionSourceMAC, 1}, GatewayMAC[:], be.AppendUint32([]byte{optionMTU, 1, 0, 0}, uint32(g.MTU)))
 	if servers := ofFamily(g.nameServers(), false); len(servers) > 0 {
 		message = be.AppendUint32(append(message, optionDNS, byte(1+2*len(servers)), 0, 0), uint32(lifetime))
 		for _, ip := range servers {
 			message = append(message, ip.AsSlice()...)
 		}
 	}
-	g.reply(Packet{gateway6, allNodes, unix.IPPROTO_ICMPV6, message}.frame(allNodesMAC, GatewayMAC))
+	g.reply(vswitch.Station{MAC: GatewayMAC, IP: gateway6}.ICMPv6To(vswitch.AllNodes, message))
 }

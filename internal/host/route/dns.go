@@ -2,7 +2,11 @@
 
 package route
 
-import "net/netip"
+import (
+	"net/netip"
+
+	"tandem/internal/machine/packet"
+)
 
 const dnsPort = 53
 
@@ -19,13 +23,13 @@ func (g *gateway) nameServers() []netip.Addr {
 
 // answerName answers a query for the name of a routed guest, and reports whether a datagram is one. It does so whichever server
 // the guest has asked, so the names also work with dns=, and in a guest that has chosen its own DNS servers.
-func (g *gateway) answerName(d datagram) bool {
-	if d.to.Port() != dnsPort || !g.Owns(d.from.Addr()) {
+func (g *gateway) answerName(d packet.Datagram) bool {
+	if d.To.Port() != dnsPort || !g.Owns(d.From.Addr()) {
 		return false
 	}
-	reply, known := g.directory.Load().Answer(d.data)
+	reply, known := g.directory.Load().Answer(d.Data)
 	if known {
-		g.reply(datagram{d.to, d.from, reply}.frame(g.guest, GatewayMAC))
+		g.reply(packet.Datagram{From: d.To, To: d.From, Data: reply}.Frame(g.guest, GatewayMAC))
 	}
 	return known
 }

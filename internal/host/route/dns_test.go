@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 func question(t *testing.T, name string, kind dnsmessage.Type) []byte {
@@ -25,9 +26,9 @@ func question(t *testing.T, name string, kind dnsmessage.Type) []byte {
 	return packed
 }
 
-func datagramIn(frame []byte) datagram {
-	p, _ := ParsePacket(frame)
-	d, _ := p.datagram()
+func datagramIn(frame []byte) packet.Datagram {
+	p, _ := packet.InFrame(frame)
+	d, _ := p.Datagram()
 	return d
 }
 
@@ -41,18 +42,18 @@ func TestGuestNames(t *testing.T) {
 	(&Port{gateway: b.gateway, names: dir}).loadNames()
 	for guest, server := range map[netip.Addr]netip.Addr{guest4: b.DNS[0], guest6: ownResolvers[1]} {
 		for kind, want := range map[dnsmessage.Type]netip.Addr{dnsmessage.TypeA: client4, dnsmessage.TypeAAAA: client6} {
-			sent, replies := b.says(udp(guest, server, dnsPort, question(t, "DB.internal.", kind)).frame(GatewayMAC, guestMAC))
+			sent, replies := b.says(udp(guest, server, dnsPort, question(t, "DB.internal.", kind)).Frame(GatewayMAC, guestMAC))
 			if len(sent) != 0 || len(replies) != 1 {
 				t.Fatalf("%v asks %v: %d packets leave, and %d return", guest, server, len(sent), len(replies))
 			}
 			var m dnsmessage.Message
 			d := datagramIn(replies[0])
-			if err := m.Unpack(d.data); err != nil || len(m.Answers) != 1 || !bytes.HasSuffix(d.data, want.AsSlice()) || d.from.Addr() != server {
-				t.Errorf("%v gets %v from %v, %v", guest, m.Answers, d.from, err)
+			if err := m.Unpack(d.Data); err != nil || len(m.Answers) != 1 || !bytes.HasSuffix(d.Data, want.AsSlice()) || d.From.Addr() != server {
+				t.Errorf("%v gets %v from %v, %v", guest, m.Answers, d.From, err)
 			}
 		}
 	}
-	if sent, replies := b.says(udp(guest4, b.DNS[0], dnsPort, question(t, "wiki.internal.", dnsmessage.TypeA)).frame(GatewayMAC, guestMAC)); len(sent) != 1 || len(replies) != 0 {
+	if sent, replies := b.says(udp(guest4, b.DNS[0], dnsPort, question(t, "wiki.internal.", dnsmessage.TypeA)).Frame(GatewayMAC, guestMAC)); len(sent) != 1 || len(replies) != 0 {
 		t.Errorf("for a name that no guest has, %d packets leave, and %d return", len(sent), len(replies))
 	}
 }
@@ -84,7 +85,7 @@ func TestResolverOnLoopback(t *testing.T) {
 	b.outlet = p.toOutlet
 	defer p.closeOutlet()
 	for i, guest := range []netip.Addr{guest4, guest6} {
-		b.says(udp(guest, ownResolvers[i], dnsPort, question(t, "example.com.", dnsmessage.TypeMX)).frame(GatewayMAC, guestMAC))
+		b.says(udp(guest, ownResolvers[i], dnsPort, question(t, "example.com.", dnsmessage.TypeMX)).Frame(GatewayMAC, guestMAC))
 		query := make([]byte, 512)
 		_ = server.SetReadDeadline(time.Now().Add(time.Minute))
 		n, from, err := server.ReadFrom(query)
@@ -99,7 +100,7 @@ func TestResolverOnLoopback(t *testing.T) {
 		for ok := false; !ok; f, ok = p.fromOutlet() {
 			<-woken
 		}
-		if got := datagramIn(f.Data); !bytes.Equal(got.data, answer) || got.to.Addr() != guest || !bytes.HasPrefix(f.Data, guestMAC[:]) {
+		if got := datagramIn(f.Data); !bytes.Equal(got.Data, answer) || got.To.Addr() != guest || !bytes.HasPrefix(f.Data, guestMAC[:]) {
 			t.Errorf("%v gets %+v", guest, got)
 		}
 	}
@@ -117,16 +118,16 @@ func TestOutletOverTCP(t *testing.T) {
 		want     byte
 	}{{guest4, ownResolvers[0], syn | ack}, {guest6, ownResolvers[1], syn | ack}, {guest4, ownResolvers[0].Next(), reset | ack}} {
 		segment := []byte{0x10, 0, 0, dnsPort, 12: 5 << 4, syn, 0xff, 19: 0}
-		p.toOutlet(event.Frame{Data: Packet{c.from, c.to, unix.IPPROTO_TCP, segment}.frame(GatewayMAC, guestMAC)})
-		var answer Packet
+		p.toOutlet(event.Frame{Data: packet.Message{From: c.from, To: c.to, Protocol: unix.IPPROTO_TCP, Payload: segment}.Frame(GatewayMAC, guestMAC)})
+		var answer packet.IP
 		for answer.From != c.to {
 			if f, ok := p.fromOutlet(); ok {
-				answer, _ = ParsePacket(f.Data)
+				answer, _ = packet.InFrame(f.Data)
 			} else {
 				<-woken
 			}
 		}
-		if got := answer.payload[flagsAt]; got != c.want {
+		if got := answer.Payload()[flagsAt]; got != c.want {
 			t.Errorf("%v answers with the flags %#x", c.to, got)
 		}
 	}

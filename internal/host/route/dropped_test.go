@@ -19,9 +19,9 @@ func TestDropsAreCounted(t *testing.T) {
 	} {
 		b := newBench()
 		d := udp(addresses[0], addresses[1], 80, nil)
-		b.says(udp(guest4, client4, 80, nil).frame(GatewayMAC, guestMAC))
-		sent, _ := b.says(d.frame(GatewayMAC, guestMAC))
-		want := drops.Total{Reason: reason, Packets: 1, Last: drops.Packet{Protocol: 17, From: d.from, To: d.to}}
+		b.says(udp(guest4, client4, 80, nil).Frame(GatewayMAC, guestMAC))
+		sent, _ := b.says(d.Frame(GatewayMAC, guestMAC))
+		want := drops.Total{Reason: reason, Packets: 1, Last: drops.Packet{Protocol: 17, From: d.From, To: d.To}}
 		if got := b.dropped.Totals(); len(sent) > 0 || len(got) != 1 || got[0] != want {
 			t.Errorf("%d frames left, and the counts are %v, want %v", len(sent), got, want)
 		}
@@ -34,7 +34,7 @@ func TestNATAvoidsMachines(t *testing.T) {
 	b.Private, b.outlet = true, func(event.Frame) { translated++ }
 	b.directory.Store(&Directory{Machines: []netip.Addr{server}})
 	for _, to := range []netip.Addr{server, client4} {
-		b.gets(udp(guest4, to, 7370, nil).frame(GatewayMAC, guestMAC))
+		b.gets(udp(guest4, to, 7370, nil).Frame(GatewayMAC, guestMAC))
 	}
 	if got := b.dropped.Totals(); translated != 1 || len(got) != 1 || got[0].Reason != drops.Machine || got[0].Last.To.Addr() != server {
 		t.Errorf("%d packets were translated, and the counts are %v", translated, got)

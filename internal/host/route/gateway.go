@@ -5,6 +5,7 @@ package route
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"tandem/internal/core/drops"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 const (
@@ -21,15 +23,17 @@ const (
 	maxProbes  = 16
 )
 
+var be = binary.BigEndian
+
 // metadata are the addresses of the clouds' metadata services, which give a machine its credentials. Link-local ones are not
 // listed, because the gateway never forwards to those.
 var metadata = []netip.Addr{netip.MustParseAddr("fd00:ec2::254"), netip.MustParseAddr("fd20:ce::254"), netip.MustParseAddr("100.100.100.200"),
 	netip.MustParseAddr("168.63.129.16"), netip.MustParseAddr("fd00:c1::a9fe:a9fe"), netip.MustParseAddr("fd00:a9fe:a9fe::1"), netip.MustParseAddr("fd00:42::42")}
 
 // isForMetadata reports whether a packet goes to a metadata service, and is not a DNS query.
-func isForMetadata(p Packet) bool {
-	d, isUDP := p.datagram()
-	return slices.Contains(metadata, p.To) && (!isUDP || d.to.Port() != dnsPort)
+func isForMetadata(p packet.IP) bool {
+	d, isUDP := p.Datagram()
+	return slices.Contains(metadata, p.To) && (!isUDP || d.To.Port() != dnsPort)
 }
 
 // gateway translates between a guest's Ethernet and its server's tap. It touches no device. One goroutine calls its methods.
@@ -48,8 +52,8 @@ type gateway struct {
 // address is what the gateway knows of one of the guest's addresses.
 type address struct {
 	ip     netip.Addr
-	exit   Mark       // the way back to where the last packet came from
-	probes []datagram // that wait for the guest's answer
+	exit   Mark              // the way back to where the last packet came from
+	probes []packet.Datagram // that wait for the guest's answer
 
 	routers           routers
 	uplink            atomic.Pointer[vswitch.MAC]    // of the server on the address's LAN; nil if it has none
@@ -96,22 +100,22 @@ func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
 		isQuery := a.Op == vswitch.ARPRequest && !g.Owns(a.Sender.IP) // the next primary's announcement must not look like an address conflict
 		return f, isQuery && g.noteAsked(a.Target.IP)
 	}
-	p, ok := ParsePacket(f.Data)
+	p, ok := packet.InFrame(f.Data)
 	if !ok {
 		return f, false
 	}
-	if kind, target := p.discovery(); kind != 0 {
-		if own := g.address(p.To); own != nil && kind == neighbourAdvertisement {
+	if kind, target := vswitch.Discovery(p); kind != 0 {
+		if own := g.address(p.To); own != nil && kind == vswitch.NeighbourAdvertisement {
 			own.routers.noteAnswer(target)
 		}
-		if kind != neighbourSolicitation || !g.noteAsked(target) {
+		if kind != vswitch.NeighbourSolicitation || !g.noteAsked(target) {
 			return f, false
 		}
 		g.readdress(f, p.To.IsMulticast())
 		return f, true
 	}
 	if vswitch.MAC(f.Data[6:]) == (Mark{Way: Refused}).MAC() {
-		g.dropped.Count(drops.ClosedNetwork, p.summary())
+		g.drop(drops.ClosedNetwork, p)
 		return f, false
 	}
 	a := g.owner(p.To)
@@ -123,11 +127,26 @@ func (g *gateway) toGuest(f event.Frame) (event.Frame, bool) {
 	if refusesReply(p) {
 		return f, false
 	}
-	if d, ok := p.datagram(); ok && p.To == a.ip && isProbe(d) {
+	if d, ok := p.Datagram(); ok && p.To == a.ip && isProbe(d) {
 		return g.probeToQuery(a, d)
 	}
 	g.readdress(f, false)
 	return f, true
+}
+
+// parseARP reads a packet of ARP or RARP. A routed card has no VLANs.
+func parseARP(frame []byte) (vswitch.ARP, bool) {
+	a, ok := vswitch.ParseARP(frame)
+	return a, ok && packet.Type(frame) != packet.TypeVLAN
+}
+
+// drop counts a packet of the guest that goes nowhere.
+func (g *gateway) drop(reason drops.Reason, p packet.IP) {
+	var from, to uint16
+	if b := p.Payload(); (p.Protocol == packet.TCP || p.Protocol == packet.UDP) && len(b) >= 4 {
+		from, to = packet.Ports(b)
+	}
+	g.dropped.Count(reason, drops.Packet{Protocol: p.Protocol, From: netip.AddrPortFrom(p.From, from), To: netip.AddrPortFrom(p.To, to)})
 }
 
 // noteAsked notes that the LAN has asked for an address, and reports whether that address is the guest's.
@@ -164,35 +183,35 @@ func (g *gateway) fromGuest(f event.Frame) {
 	if !vswitch.Check(f) {
 		return
 	}
-	if _, isIP := ParsePacket(f.Data); isIP {
-		settle(f, g.handlePacket)
+	if p, isIP := packet.InFrame(f.Data); isIP {
+		settle(p, f, g.handlePacket)
 	} else {
 		g.handleARP(f.Data)
 	}
 }
 
 func (g *gateway) handlePacket(f event.Frame) {
-	p, _ := ParsePacket(f.Data)
-	if kind, target := p.discovery(); kind != 0 {
-		g.handleDiscovery(kind, target, station{vswitch.MAC(f.Data), p.To}, p.From)
+	p, _ := packet.InFrame(f.Data)
+	if kind, target := vswitch.Discovery(p); kind != 0 {
+		g.handleDiscovery(kind, target, vswitch.Station{MAC: vswitch.MAC(f.Data), IP: p.To}, p.From)
 		return
 	}
-	if d, ok := p.datagram(); ok && (g.handleDHCP(d) || g.answerName(d)) {
+	if d, ok := p.Datagram(); ok && (g.handleDHCP(d) || g.answerName(d)) {
 		return
 	}
 	switch a := g.owner(p.From); {
 	case p.To.IsMulticast(): // every guest sends some, such as reports of its groups
 	case a == nil:
-		g.dropped.Count(drops.ForeignSource, p.summary())
+		g.drop(drops.ForeignSource, p)
 	case slices.Contains(ownResolvers, p.To):
 		g.outlet(f)
 	case isForMetadata(p):
-		g.dropped.Count(drops.Metadata, p.summary())
+		g.drop(drops.Metadata, p)
 	case !g.mayReach(p.To):
-		g.dropped.Count(drops.Unroutable, p.summary())
+		g.drop(drops.Unroutable, p)
 	case sizeOnWire(f) > g.MTU:
-		g.dropped.Count(drops.TooBig, p.summary())
-		g.reply(g.tooBig(p, f.Data))
+		g.drop(drops.TooBig, p)
+		g.reply(g.tooBig(p))
 	default:
 		g.forward(a, f)
 	}
@@ -203,7 +222,7 @@ func (g *gateway) forward(a *address, f event.Frame) {
 	copy(data, f.Data)
 	copy(data, GatewayMAC[:])
 	copy(data[6:], exit[:])
-	if hops := &data[etherLen+7]; a.ip.Is6() && *hops == onLinkHops { // otherwise the guest could take part in the LAN's neighbour discovery
+	if hops := &data[packet.EthernetLen+7]; a.ip.Is6() && *hops == packet.OnLinkHops { // otherwise the guest could take part in the LAN's neighbour discovery
 		*hops--
 	}
 	g.send(event.Frame{Offload: f.Offload, Data: data})
@@ -215,10 +234,10 @@ func (g *gateway) handleARP(frame []byte) {
 	case !ok:
 	case a.Op == vswitch.RARPRequest:
 		for _, a := range g.addresses {
-			g.sendToLAN(a, station.announce)
+			g.sendToLAN(a, vswitch.Station.Announce)
 		}
 	case a.Op == vswitch.ARPReply:
-		g.answered(a.Sender.IP, station{vswitch.MAC(frame), a.Target.IP})
+		g.answered(a.Sender.IP, vswitch.Station{MAC: vswitch.MAC(frame), IP: a.Target.IP})
 	case a.SeeksNeighbour() && !g.Has(a.Target.IP), g.seeksOwnedGateway(a):
 		g.reply(a.Reply(GatewayMAC)) // proxy ARP for any address, so a guest may believe that it is on a LAN
 	}
@@ -231,24 +250,24 @@ func (g *gateway) seeksOwnedGateway(a vswitch.ARP) bool {
 	return has && a.Op == vswitch.ARPRequest && a.Target.IP == gateway4(first) && g.Owns(a.Target.IP) && !a.Sender.IP.IsUnspecified()
 }
 
-func (g *gateway) handleDiscovery(kind byte, target netip.Addr, to station, from netip.Addr) {
+func (g *gateway) handleDiscovery(kind byte, target netip.Addr, to vswitch.Station, from netip.Addr) {
 	switch {
-	case kind == routerSolicitation, from.IsUnspecified() && g.Has(target): // a guest that gets its address by hand may never ask for a router
+	case kind == vswitch.RouterSolicitation, from.IsUnspecified() && g.Has(target): // a guest that gets its address by hand may never ask for a router
 		g.advertise()
-	case kind == neighbourAdvertisement:
+	case kind == vswitch.NeighbourAdvertisement:
 		g.answered(target, to)
 	case !from.IsUnspecified() && !g.Owns(target):
-		g.reply(station{GatewayMAC, target}.answer(station{g.guest, from}, flagRouter))
+		g.reply(vswitch.Station{MAC: GatewayMAC, IP: target}.Answer(vswitch.Station{MAC: g.guest, IP: from}, vswitch.FlagRouter))
 	}
 }
 
 // answered passes the guest's answer for one of its addresses on to whoever has asked.
-func (g *gateway) answered(ip netip.Addr, asker station) {
+func (g *gateway) answered(ip netip.Addr, asker vswitch.Station) {
 	a := g.address(ip)
 	if a == nil {
 		return
 	}
-	mark, marked := MarkOf(asker.mac)
+	mark, marked := MarkOf(asker.MAC)
 	switch {
 	case marked && mark.Way == probing:
 		g.answerProbes(a)
@@ -257,18 +276,18 @@ func (g *gateway) answered(ip netip.Addr, asker station) {
 		g.remind(a)
 		return
 	case marked: // the question did not say which MAC address it came from
-		asker.mac = vswitch.Broadcast
+		asker.MAC = vswitch.Broadcast
 		if ip.Is6() {
-			asker.mac = allNodesMAC
+			asker.MAC = vswitch.AllNodes.MAC
 		}
 	}
-	g.sendToLAN(a, func(s station) []byte { return s.answer(asker, 0) })
+	g.sendToLAN(a, func(s vswitch.Station) []byte { return s.Answer(asker, 0) })
 }
 
 // sendToLAN sends a frame to the LAN that gives the server's MAC address for one of the guest's addresses.
-func (g *gateway) sendToLAN(a *address, frame func(station) []byte) {
+func (g *gateway) sendToLAN(a *address, frame func(vswitch.Station) []byte) {
 	if mac := a.uplink.Load(); mac != nil {
-		g.send(event.Frame{Data: frame(station{*mac, a.ip})})
+		g.send(event.Frame{Data: frame(vswitch.Station{MAC: *mac, IP: a.ip})})
 	}
 }
 
@@ -280,15 +299,15 @@ func (g *gateway) reply(frame []byte) {
 
 // probeToQuery turns a probe into an ARP request or neighbour solicitation for the guest's address. A firewall in the guest would
 // drop the probe itself.
-func (g *gateway) probeToQuery(a *address, probe datagram) (event.Frame, bool) {
-	kind := probeKind(probe.data[len(probeMagic)])
+func (g *gateway) probeToQuery(a *address, probe packet.Datagram) (event.Frame, bool) {
+	kind := probeKind(probe.Data[len(probeMagic)])
 	if kind == probeConfirmation {
-		a.confirm(probe.from.Addr())
+		a.confirm(probe.From.Addr())
 	}
 	if kind != probeRequest {
 		return event.Frame{}, false
 	}
-	probe.data = bytes.Clone(probe.data)
+	probe.Data = bytes.Clone(probe.Data)
 	a.probes = append(a.probes[max(0, len(a.probes)+1-maxProbes):], probe)
 	return event.Frame{Data: g.query(a, probing)}, true
 }
@@ -297,17 +316,17 @@ func (g *gateway) probeToQuery(a *address, probe datagram) (event.Frame, bool) {
 // remembers one MAC address for each.
 func (g *gateway) query(a *address, purpose Way) []byte {
 	last := byte(2 + purpose - probing)
-	asker := station{Mark{Way: purpose}.MAC(), netip.AddrFrom4([4]byte{169, 254, 0, last})}
+	asker := vswitch.Station{MAC: Mark{Way: purpose}.MAC(), IP: netip.AddrFrom4([4]byte{169, 254, 0, last})}
 	if a.ip.Is6() {
-		asker.ip = netip.AddrFrom16([16]byte{0xfe, 0x80, 15: last})
+		asker.IP = netip.AddrFrom16([16]byte{0xfe, 0x80, 15: last})
 	}
-	return asker.ask(station{g.guest, a.ip})
+	return asker.Ask(vswitch.Station{MAC: g.guest, IP: a.ip})
 }
 
 func (g *gateway) answerProbes(a *address) {
 	for _, probe := range a.probes {
-		probe.data[len(probeMagic)] = byte(probeReply)
-		g.send(event.Frame{Data: datagram{probe.to, probe.from, probe.data}.frame(GatewayMAC, a.exit.MAC())})
+		probe.Data[len(probeMagic)] = byte(probeReply)
+		g.send(event.Frame{Data: packet.Datagram{From: probe.To, To: probe.From, Data: probe.Data}.Frame(GatewayMAC, a.exit.MAC())})
 	}
 	a.probes = nil
 }

@@ -16,6 +16,7 @@ import (
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 var _ world.Network = (*Port)(nil)
@@ -58,8 +59,8 @@ func (b *bench) gets(frame []byte) []byte {
 	return nil
 }
 
-func udp(from, to netip.Addr, port uint16, data []byte) datagram {
-	return datagram{netip.AddrPortFrom(from, 1000), netip.AddrPortFrom(to, port), data}
+func udp(from, to netip.Addr, port uint16, data []byte) packet.Datagram {
+	return packet.Datagram{From: netip.AddrPortFrom(from, 1000), To: netip.AddrPortFrom(to, port), Data: data}
 }
 
 // A card's settings are read, or refused with their cause.
@@ -87,17 +88,17 @@ func TestSourceFilter(t *testing.T) {
 	}{
 		{guest4, client4, true}, {guest6, client6, true}, {guest4, gateway4(guest4), true},
 		{client4, guest4, false}, {client6, guest6, false}, {ip("fe80::50"), client6, false},
-		{guest4, ip("169.254.169.254"), false}, {guest6, ip("fd00:ec2::254"), false}, {guest4, ip("255.255.255.255"), false}, {guest6, allNodes, false},
+		{guest4, ip("169.254.169.254"), false}, {guest6, ip("fd00:ec2::254"), false}, {guest4, ip("255.255.255.255"), false}, {guest6, vswitch.AllNodes.IP, false},
 	} {
-		frame := udp(c.from, c.to, 80, []byte("data")).frame(GatewayMAC, guestMAC)
+		frame := udp(c.from, c.to, 80, []byte("data")).Frame(GatewayMAC, guestMAC)
 		before := bytes.Clone(frame)
 		sent, _ := newBench().says(frame)
-		if len(sent) > 0 != c.leaves || c.leaves && !bytes.Equal(sent[0][etherLen:], frame[etherLen:]) || !bytes.Equal(frame, before) {
+		if len(sent) > 0 != c.leaves || c.leaves && !bytes.Equal(sent[0][packet.EthernetLen:], frame[packet.EthernetLen:]) || !bytes.Equal(frame, before) {
 			t.Errorf("from %v to %v: the tap gets %x", c.from, c.to, sent)
 		}
 	}
-	redirect := Packet{guest6, client6, unix.IPPROTO_ICMPV6, []byte{137, 39: 0}}.frame(GatewayMAC, guestMAC)
-	if sent, _ := newBench().says(redirect); len(sent) != 1 || sent[0][etherLen+7] == onLinkHops {
+	redirect := packet.Message{From: guest6, To: client6, Protocol: unix.IPPROTO_ICMPV6, Payload: []byte{137, 39: 0}}.Frame(GatewayMAC, guestMAC)
+	if sent, _ := newBench().says(redirect); len(sent) != 1 || sent[0][packet.EthernetLen+7] == packet.OnLinkHops {
 		t.Errorf("the guest's packet looks like a neighbour's: %x", sent)
 	}
 }
@@ -110,10 +111,10 @@ func TestAnswersGoBack(t *testing.T) {
 			from vswitch.MAC
 			want Mark
 		}{{GatewayMAC, Mark{Way: Everywhere}}, {entered.MAC(), Mark{Through, IDOf("a")}}, {GatewayMAC, Mark{Through, IDOf("a")}}, {clientMAC, Mark{}}} {
-			if got := b.gets(udp(client, guest, 80, nil).frame(serverMAC, step.from)); vswitch.MAC(got) != guestMAC || vswitch.MAC(got[6:]) != GatewayMAC {
+			if got := b.gets(udp(client, guest, 80, nil).Frame(serverMAC, step.from)); vswitch.MAC(got) != guestMAC || vswitch.MAC(got[6:]) != GatewayMAC {
 				t.Errorf("the guest gets %x", got)
 			}
-			if sent, _ := b.says(udp(guest, client, 80, nil).frame(GatewayMAC, guestMAC)); vswitch.MAC(sent[0][6:]) != step.want.MAC() {
+			if sent, _ := b.says(udp(guest, client, 80, nil).Frame(GatewayMAC, guestMAC)); vswitch.MAC(sent[0][6:]) != step.want.MAC() {
 				t.Errorf("after a packet from %v, the answer of %v has the mark %x", step.from, guest, sent[0][6:12])
 			}
 		}
@@ -123,24 +124,24 @@ func TestAnswersGoBack(t *testing.T) {
 // Only the guest's own answer makes the server answer the LAN or a probe. The server answers for no other address.
 func TestGuestAnswersFirst(t *testing.T) {
 	for guest, client := range pairs {
-		b, asker := newBench(), station{clientMAC, client}
-		if b.gets(asker.ask(station{serverMAC, guest})) == nil || b.gets(asker.ask(station{serverMAC, guest.Next()})) != nil || len(b.sent) > 0 {
+		b, asker := newBench(), vswitch.Station{MAC: clientMAC, IP: client}
+		if b.gets(asker.Ask(vswitch.Station{MAC: serverMAC, IP: guest})) == nil || b.gets(asker.Ask(vswitch.Station{MAC: serverMAC, IP: guest.Next()})) != nil || len(b.sent) > 0 {
 			t.Errorf("%v: the wrong questions reach the guest, or the gateway answers by itself", guest)
 		}
-		if sent, _ := b.says(station{guestMAC, guest}.answer(asker, 0)); len(sent) != 1 || !bytes.Equal(sent[0], station{serverMAC, guest}.answer(asker, 0)) {
+		if sent, _ := b.says(vswitch.Station{MAC: guestMAC, IP: guest}.Answer(asker, 0)); len(sent) != 1 || !bytes.Equal(sent[0], vswitch.Station{MAC: serverMAC, IP: guest}.Answer(asker, 0)) {
 			t.Errorf("%v: the LAN gets %x", guest, sent)
 		}
-		if sent, _ := b.says(station{guestMAC, guest.Next()}.answer(asker, 0)); len(sent) != 0 {
+		if sent, _ := b.says(vswitch.Station{MAC: guestMAC, IP: guest.Next()}.Answer(asker, 0)); len(sent) != 0 {
 			t.Errorf("the guest speaks for %v", guest.Next())
 		}
-		if b.gets(station{clientMAC, guest}.announce()) != nil {
+		if b.gets(vswitch.Station{MAC: clientMAC, IP: guest}.Announce()) != nil {
 			t.Errorf("%v: the guest hears its successor's announcement", guest)
 		}
 
-		question := b.gets(udp(client, guest, ProbePort, newProbe(probeRequest, 1000)).frame(serverMAC, clientMAC))
-		sent, _ := b.says(station{guestMAC, guest}.answer(station{vswitch.MAC(question[6:]), client}, 0))
-		p, _ := ParsePacket(sent[0])
-		if d, _ := p.datagram(); len(sent) != 1 || p.To != client || len(d.data) != 1000 || b.gets(udp(client, guest, ProbePort, d.data).frame(serverMAC, clientMAC)) != nil {
+		question := b.gets(udp(client, guest, ProbePort, newProbe(probeRequest, 1000)).Frame(serverMAC, clientMAC))
+		sent, _ := b.says(vswitch.Station{MAC: guestMAC, IP: guest}.Answer(vswitch.Station{MAC: vswitch.MAC(question[6:]), IP: client}, 0))
+		p, _ := packet.InFrame(sent[0])
+		if d, _ := p.Datagram(); len(sent) != 1 || p.To != client || len(d.Data) != 1000 || b.gets(udp(client, guest, ProbePort, d.Data).Frame(serverMAC, clientMAC)) != nil {
 			t.Errorf("%v: a probe is answered with %x, or its answer is answered", guest, sent)
 		}
 	}
@@ -152,11 +153,11 @@ func TestGuestAnswersFirst(t *testing.T) {
 // The gateway answers for every address but the guest's own, so the guest sees no conflict.
 func TestGatewayIsEveryNeighbour(t *testing.T) {
 	for guest, client := range pairs {
-		self := station{guestMAC, guest}
-		if sent, replies := newBench().says(self.ask(station{vswitch.Broadcast, client})); len(sent) != 0 || len(replies) != 1 || vswitch.MAC(replies[0][6:]) != GatewayMAC {
+		self := vswitch.Station{MAC: guestMAC, IP: guest}
+		if sent, replies := newBench().says(self.Ask(vswitch.Station{MAC: vswitch.Broadcast, IP: client})); len(sent) != 0 || len(replies) != 1 || vswitch.MAC(replies[0][6:]) != GatewayMAC {
 			t.Errorf("a question for %v causes %x and %x", client, sent, replies)
 		}
-		if _, replies := newBench().says(self.ask(station{vswitch.Broadcast, guest})); len(replies) != 0 {
+		if _, replies := newBench().says(self.Ask(vswitch.Station{MAC: vswitch.Broadcast, IP: guest})); len(replies) != 0 {
 			t.Errorf("the gateway claims %v", guest)
 		}
 	}
@@ -164,8 +165,8 @@ func TestGatewayIsEveryNeighbour(t *testing.T) {
 
 // A guest that takes its IPv6 address learns its router at once, even if it has lost its link-local address and can't ask.
 func TestRouterFollowsAddress(t *testing.T) {
-	_, replies := newBench().says(station{guestMAC, netip.IPv6Unspecified()}.ask(station{allNodesMAC, guest6}))
-	if len(replies) != 1 || replies[0][etherLen+ipv6Len] != routerAdvertisement {
+	_, replies := newBench().says(vswitch.Station{MAC: guestMAC, IP: netip.IPv6Unspecified()}.Ask(vswitch.Station{MAC: vswitch.AllNodes.MAC, IP: guest6}))
+	if len(replies) != 1 || replies[0][packet.EthernetLen+packet.IPv6Len] != 134 {
 		t.Errorf("the guest gets %x", replies)
 	}
 }
@@ -175,20 +176,20 @@ func dataOf(t *testing.T, replies [][]byte) []byte {
 	if len(replies) != 1 {
 		t.Fatalf("got %d replies", len(replies))
 	}
-	p, _ := ParsePacket(replies[0])
-	d, _ := p.datagram()
-	return d.data
+	p, _ := packet.InFrame(replies[0])
+	d, _ := p.Datagram()
+	return d.Data
 }
 
 func dhcp4(kind dhcpv4.MessageType, wanted netip.Addr) []byte {
 	m, _ := dhcpv4.New(dhcpv4.WithMessageType(kind), dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(wanted.AsSlice())))
-	return datagram{netip.MustParseAddrPort("0.0.0.0:68"), netip.MustParseAddrPort("255.255.255.255:67"), m.ToBytes()}.frame(vswitch.Broadcast, guestMAC)
+	return packet.Datagram{From: netip.MustParseAddrPort("0.0.0.0:68"), To: netip.MustParseAddrPort("255.255.255.255:67"), Data: m.ToBytes()}.Frame(vswitch.Broadcast, guestMAC)
 }
 
 func dhcp6(kind dhcpv6.MessageType, has netip.Addr) []byte {
 	m, _ := dhcpv6.NewSolicit(net.HardwareAddr(guestMAC[:]), dhcpv6.WithIANA(dhcpv6.OptIAAddress{IPv6Addr: has.AsSlice()}))
 	m.MessageType = kind
-	return datagram{netip.MustParseAddrPort("[fe80::50]:546"), netip.MustParseAddrPort("[ff02::1:2]:547"), m.ToBytes()}.frame(allNodesMAC, guestMAC)
+	return packet.Datagram{From: netip.MustParseAddrPort("[fe80::50]:546"), To: netip.MustParseAddrPort("[ff02::1:2]:547"), Data: m.ToBytes()}.Frame(vswitch.AllNodes.MAC, guestMAC)
 }
 
 // DHCP gives the card's address, and takes away one that the guest has from another network.
@@ -220,8 +221,8 @@ func TestDHCP(t *testing.T) {
 // No frame from the guest or the network makes the gateway panic, grow, or send from an address that is not the guest's.
 func FuzzGateway(f *testing.F) {
 	for guest, client := range pairs {
-		f.Add(udp(client, guest, ProbePort, newProbe(probeRequest, 0)).frame(serverMAC, clientMAC), station{guestMAC, guest}.answer(station{Mark{Way: probing}.MAC(), client}, 0))
-		f.Add(station{clientMAC, client}.ask(station{serverMAC, guest}), udp(guest, client, 80, nil).frame(GatewayMAC, guestMAC))
+		f.Add(udp(client, guest, ProbePort, newProbe(probeRequest, 0)).Frame(serverMAC, clientMAC), vswitch.Station{MAC: guestMAC, IP: guest}.Answer(vswitch.Station{MAC: Mark{Way: probing}.MAC(), IP: client}, 0))
+		f.Add(vswitch.Station{MAC: clientMAC, IP: client}.Ask(vswitch.Station{MAC: serverMAC, IP: guest}), udp(guest, client, 80, nil).Frame(GatewayMAC, guestMAC))
 	}
 	f.Add([]byte{}, dhcp4(dhcpv4.MessageTypeRequest, guest4))
 	f.Add([]byte{}, dhcp6(dhcpv6.MessageTypeSolicit, client6))
@@ -230,7 +231,7 @@ func FuzzGateway(f *testing.F) {
 		b.gets(in)
 		sent, replies := b.says(out)
 		for _, frame := range sent {
-			p, _ := ParsePacket(frame)
+			p, _ := packet.InFrame(frame)
 			if a, _ := parseARP(frame); !b.Has(p.From) && !b.Has(a.Sender.IP) {
 				t.Errorf("the tap gets %x", frame)
 			}

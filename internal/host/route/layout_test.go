@@ -14,6 +14,7 @@ import (
 	"tandem/internal/core/drops"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 func parsed(t *testing.T, text string) Config {
@@ -74,9 +75,9 @@ func change(t *testing.T, p *Port, text string) {
 func TestChangedAddresses(t *testing.T) {
 	b, entered := newBench(), Mark{Forwarded, IDOf("a")}
 	p := changeable(b)
-	b.gets(udp(client4, guest4, 80, nil).frame(serverMAC, entered.MAC()))
+	b.gets(udp(client4, guest4, 80, nil).Frame(serverMAC, entered.MAC()))
 	change(t, p, "192.0.2.50,192.0.2.60,2001:db8:1::/64")
-	if sent, _ := b.says(udp(guest4, client4, 80, nil).frame(GatewayMAC, guestMAC)); len(sent) != 1 || vswitch.MAC(sent[0][6:]) != (Mark{Through, IDOf("a")}).MAC() {
+	if sent, _ := b.says(udp(guest4, client4, 80, nil).Frame(GatewayMAC, guestMAC)); len(sent) != 1 || vswitch.MAC(sent[0][6:]) != (Mark{Through, IDOf("a")}).MAC() {
 		t.Errorf("the old address sends %x", sent)
 	}
 	for text, works := range map[string]bool{"192.0.2.60": true, "2001:db8:1::abcd": true, "192.0.2.61": false, "2001:db8::50": false, "2001:db8:2::1": false} {
@@ -84,12 +85,12 @@ func TestChangedAddresses(t *testing.T) {
 		if ip(text).Is4() {
 			client = client4
 		}
-		sent, _ := b.says(udp(ip(text), client, 80, nil).frame(GatewayMAC, guestMAC))
-		if got := b.gets(udp(client, ip(text), 80, nil).frame(serverMAC, clientMAC)); len(sent) > 0 != works || got != nil != works {
+		sent, _ := b.says(udp(ip(text), client, 80, nil).Frame(GatewayMAC, guestMAC))
+		if got := b.gets(udp(client, ip(text), 80, nil).Frame(serverMAC, clientMAC)); len(sent) > 0 != works || got != nil != works {
 			t.Errorf("%s: the tap gets %x, and the guest %x", text, sent, got)
 		}
 	}
-	if sent, _ := b.says(udp(ip("2001:db8:1::1"), ip("2001:db8:1::2"), 80, nil).frame(GatewayMAC, guestMAC)); len(sent) > 0 {
+	if sent, _ := b.says(udp(ip("2001:db8:1::1"), ip("2001:db8:1::2"), 80, nil).Frame(GatewayMAC, guestMAC)); len(sent) > 0 {
 		t.Error("a packet for the guest's own prefix would come back to it")
 	}
 	if p.Configure(parsed(t, "192.0.2.70")) == nil {
@@ -106,10 +107,10 @@ func TestRenewalAfterChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	server := netip.AddrPortFrom(gateway4(guest4), dhcpv4.ServerPort)
-	_, replies := b.says(datagram{netip.AddrPortFrom(guest4, dhcpv4.ClientPort), server, request.ToBytes()}.frame(GatewayMAC, guestMAC))
-	p, _ := ParsePacket(replies[0])
-	d, _ := p.datagram()
-	if reply, err := dhcpv4.FromBytes(d.data); err != nil || reply.MessageType() != dhcpv4.MessageTypeNak || reply.ServerIdentifier().String() != server.Addr().String() {
+	_, replies := b.says(packet.Datagram{From: netip.AddrPortFrom(guest4, dhcpv4.ClientPort), To: server, Data: request.ToBytes()}.Frame(GatewayMAC, guestMAC))
+	p, _ := packet.InFrame(replies[0])
+	d, _ := p.Datagram()
+	if reply, err := dhcpv4.FromBytes(d.Data); err != nil || reply.MessageType() != dhcpv4.MessageTypeNak || reply.ServerIdentifier().String() != server.Addr().String() {
 		t.Errorf("the answer is %v, %v", reply, err)
 	}
 }
@@ -132,9 +133,9 @@ func TestChangedMTU(t *testing.T) {
 // A packet above the MTU is counted and answered with the MTU. So is a large TCP segment whose pieces would be above it.
 func TestTooBig(t *testing.T) {
 	for guest, client := range pairs {
-		b, head := newBench(), len(udp(guest, client, 80, nil).frame(GatewayMAC, guestMAC))-udpLen
+		b, head := newBench(), len(udp(guest, client, 80, nil).Frame(GatewayMAC, guestMAC))-packet.UDPLen
 		sized := func(size int) []byte {
-			return udp(guest, client, 80, make([]byte, size+etherLen-head-udpLen)).frame(GatewayMAC, guestMAC)
+			return udp(guest, client, 80, make([]byte, size+packet.EthernetLen-head-packet.UDPLen)).Frame(GatewayMAC, guestMAC)
 		}
 		if sent, replies := b.says(sized(b.MTU)); len(sent) != 1 || len(replies) != 0 {
 			t.Errorf("%v: a packet of the MTU does not leave", guest)
@@ -143,11 +144,11 @@ func TestTooBig(t *testing.T) {
 		if len(sent) != 0 || len(replies) != 1 || b.dropped.Totals()[0].Reason != drops.TooBig {
 			t.Fatalf("%v: a larger packet causes %x and %x", guest, sent, replies)
 		}
-		if p, _ := ParsePacket(replies[0]); p.To != guest || p.protocol != unix.IPPROTO_ICMP && p.protocol != unix.IPPROTO_ICMPV6 || int(be.Uint32(p.payload[4:])) != b.MTU {
+		if p, _ := packet.InFrame(replies[0]); p.To != guest || p.Protocol != unix.IPPROTO_ICMP && p.Protocol != unix.IPPROTO_ICMPV6 || int(be.Uint32(p.Payload()[4:])) != b.MTU {
 			t.Errorf("%v: the guest gets %+v", guest, p)
 		}
-		segment := event.Frame{Data: sized(20000), Offload: event.Offload{GSOType: vswitch.GSONone + 1, CsumStart: uint16(head), GSOSize: 1000}}
-		if segment.Data[head+12] = 8 << 4; sizeOnWire(segment) != head-etherLen+32+1000 {
+		segment := event.Frame{Data: sized(20000), Offload: event.Offload{GSOType: packet.GSONone + 1, CsumStart: uint16(head), GSOSize: 1000}}
+		if segment.Data[head+12] = 8 << 4; sizeOnWire(segment) != head-packet.EthernetLen+32+1000 {
 			t.Errorf("%v: the pieces of a segment have %d bytes", guest, sizeOnWire(segment))
 		}
 	}
@@ -164,7 +165,7 @@ func TestGuestHasAddressOfGateway(t *testing.T) {
 			from, target netip.Addr
 			answered     bool
 		}{{guest4, router, true}, {router, router, true}, {netip.IPv4Unspecified(), router, false}, {guest4, guest4, false}} {
-			if _, replies := b.says(station{guestMAC, c.from}.askAll(c.target)); len(replies) > 0 != c.answered {
+			if _, replies := b.says(vswitch.Station{MAC: guestMAC, IP: c.from}.AskAll(c.target)); len(replies) > 0 != c.answered {
 				t.Errorf("%s: %v asks for %v, and gets %x", card, c.from, c.target, replies)
 			}
 		}
@@ -172,11 +173,11 @@ func TestGuestHasAddressOfGateway(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		renewal := datagram{netip.AddrPortFrom(guest4, dhcpv4.ClientPort), netip.MustParseAddrPort("255.255.255.255:67"), request.ToBytes()}
-		for _, d := range []datagram{renewal, udp(guest4, client4, 80, make([]byte, b.MTU))} {
-			_, replies := b.says(d.frame(GatewayMAC, guestMAC))
-			if p, _ := ParsePacket(replies[0]); b.Owns(p.From) {
-				t.Errorf("%s: the answer to a packet for %v comes from %v", card, d.to, p.From)
+		renewal := packet.Datagram{From: netip.AddrPortFrom(guest4, dhcpv4.ClientPort), To: netip.MustParseAddrPort("255.255.255.255:67"), Data: request.ToBytes()}
+		for _, d := range []packet.Datagram{renewal, udp(guest4, client4, 80, make([]byte, b.MTU))} {
+			_, replies := b.says(d.Frame(GatewayMAC, guestMAC))
+			if p, _ := packet.InFrame(replies[0]); b.Owns(p.From) {
+				t.Errorf("%s: the answer to a packet for %v comes from %v", card, d.To, p.From)
 			}
 		}
 	}
@@ -186,12 +187,12 @@ func TestGuestHasAddressOfGateway(t *testing.T) {
 func TestErrorAboutProbe(t *testing.T) {
 	for guest, client := range pairs {
 		for data, reaches := range map[string]bool{string(newProbe(probeReply, 0)): false, "a datagram of the guest": true} {
-			failure := Packet{client, guest, unix.IPPROTO_ICMP, []byte{3, 3, 7: 0}}
+			failure := packet.Message{From: client, To: guest, Protocol: unix.IPPROTO_ICMP, Payload: []byte{3, 3, 7: 0}}
 			if guest.Is6() {
-				failure.protocol, failure.payload = unix.IPPROTO_ICMPV6, []byte{1, 4, 7: 0}
+				failure.Protocol, failure.Payload = unix.IPPROTO_ICMPV6, []byte{1, 4, 7: 0}
 			}
-			failure.payload = append(failure.payload, udp(guest, client, 40000, []byte(data)).frame(clientMAC, serverMAC)[etherLen:]...)
-			if got := newBench().gets(failure.frame(serverMAC, clientMAC)); got != nil != reaches {
+			failure.Payload = append(failure.Payload, udp(guest, client, 40000, []byte(data)).Frame(clientMAC, serverMAC)[packet.EthernetLen:]...)
+			if got := newBench().gets(failure.Frame(serverMAC, clientMAC)); got != nil != reaches {
 				t.Errorf("%v, %q: the guest gets %x", guest, data, got)
 			}
 		}

@@ -3,10 +3,11 @@
 package route
 
 import (
-	"golang.org/x/sys/unix"
+	"net/netip"
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // The gateway and the filters judge a guest's packet by its addresses and ports. Two things could change those afterwards: an
@@ -21,42 +22,24 @@ const (
 	optionHomeAddress = 201
 )
 
-// headers is where the IP headers of a frame end, and which protocol follows them.
-type headers struct {
-	end      int
-	protocol byte
-	extended bool // by options or extension headers
-}
-
-// headersOf reads the headers of a frame that ParsePacket accepts. It reports false if they are malformed, or name another address.
-func headersOf(frame []byte) (h headers, ok bool) {
-	if etherType(frame) == unix.ETH_P_IP {
-		const options = etherLen + ipv4Len
-		h = headers{end: etherLen + int(frame[etherLen]&0xf)*4, protocol: frame[etherLen+9]}
-		h.extended = h.end > options
-		return h, h.end >= options && h.end <= len(frame) && keepsAddresses4(frame[options:h.end])
+// skipHeaders moves a packet past its options and extension headers. It reports false if they are malformed, or name another address.
+func skipHeaders(p *packet.IP) bool {
+	if p.From.Is4() {
+		return p.Start <= len(p.Bytes) && keepsAddresses4(p.Bytes[packet.IPv4Len:p.Start])
 	}
-	for h = (headers{end: etherLen + ipv6Len, protocol: frame[etherLen+6]}); ; h.extended = true {
-		rest, size := frame[h.end:], 8
-		switch h.protocol {
-		case unix.IPPROTO_ROUTING:
-			return h, false
-		case unix.IPPROTO_HOPOPTS, unix.IPPROTO_DSTOPTS:
-			if len(rest) >= size {
-				size += int(rest[1]) * 8
-			}
-			if len(rest) < size || !keepsAddresses6(rest[2:size]) {
-				return h, false
-			}
-		case unix.IPPROTO_FRAGMENT:
-			if len(rest) < size || be.Uint16(rest[2:])>>3 != 0 { // only the first fragment has further headers
-				return headers{len(frame), h.protocol, true}, len(rest) >= size
-			}
-		default:
-			return h, true
+	for p.Offset == 0 && packet.IsExtension(p.Protocol) {
+		kind, at := p.Protocol, p.Start
+		if kind == packet.Routing || !p.SkipExtension() || p.Start > len(p.Bytes) {
+			return false
 		}
-		h.end, h.protocol = h.end+size, rest[0]
+		if kind != packet.Fragment && !keepsAddresses6(p.Bytes[at+2:p.Start]) {
+			return false
+		}
 	}
+	if p.Offset > 0 { // a later fragment has no checksum of its own
+		p.Start = len(p.Bytes)
+	}
+	return true
 }
 
 func keepsAddresses4(options []byte) bool {
@@ -88,23 +71,28 @@ func keepsAddresses6(options []byte) bool {
 	return true
 }
 
-// checksumAt is where TCP and UDP have their checksums.
-var checksumAt = map[byte]uint16{unix.IPPROTO_TCP: 16, unix.IPPROTO_UDP: 6}
-
 // settle passes on a guest's IP packet in a form whose addresses and ports are final, or drops it. Only the usual offloads of TCP and
 // UDP are left to the kernel. Any other, such as that of a tunnel in the guest, is done here, so that its result gets checked.
-func settle(f event.Frame, out func(event.Frame)) {
-	h, ok := headersOf(f.Data)
-	o := f.Offload
-	partial := o.Flags&vswitch.NeedsChecksum != 0
-	usualOffset, hasChecksum := checksumAt[h.protocol]
+func settle(p packet.IP, f event.Frame, out func(event.Frame)) {
+	ok, o := skipHeaders(&p), f.Offload
+	end := packet.EthernetLen + p.Start
+	partial := o.Flags&packet.NeedsChecksum != 0
+	isPlain := p.Start == headerLen(p.From) && (p.Protocol == packet.TCP || p.Protocol == packet.UDP)
 	switch {
-	case !ok, partial && int(o.CsumStart) < h.end:
-	case !partial && o.GSOType == vswitch.GSONone:
+	case !ok, partial && int(o.CsumStart) < end:
+	case !partial && o.GSOType == packet.GSONone:
 		out(event.Frame{Data: f.Data})
-	case partial && !h.extended && hasChecksum && int(o.CsumStart) == h.end && o.CsumOffset == usualOffset:
+	case partial && isPlain && int(o.CsumStart) == end && int(o.CsumOffset) == packet.ChecksumAt(p.Protocol):
 		out(f)
 	default:
 		vswitch.Segment(f, func(data []byte) { out(event.Frame{Data: data}) })
 	}
+}
+
+// headerLen returns the size of an IP header without options, for the version of an address.
+func headerLen(ip netip.Addr) int {
+	if ip.Is4() {
+		return packet.IPv4Len
+	}
+	return packet.IPv6Len
 }

@@ -12,6 +12,7 @@ import (
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // leaving returns what the tap gets for a frame of the guest.
@@ -22,7 +23,7 @@ func leaving(f event.Frame) (sent []event.Frame) {
 
 // segment builds a TCP packet, and returns where its TCP header begins.
 func segment(from, to netip.Addr) (frame []byte, start uint16) {
-	frame = Packet{from, to, unix.IPPROTO_TCP, append([]byte{3, 232, 0, 80, 12: 0x50, 19: 0}, make([]byte, 100)...)}.frame(GatewayMAC, guestMAC)
+	frame = packet.Message{From: from, To: to, Protocol: unix.IPPROTO_TCP, Payload: append([]byte{3, 232, 0, 80, 12: 0x50, 19: 0}, make([]byte, 100)...)}.Frame(GatewayMAC, guestMAC)
 	return frame, uint16(len(frame) - 120)
 }
 
@@ -31,16 +32,16 @@ func segment(from, to netip.Addr) (frame []byte, start uint16) {
 func TestOffloadsKeepWhatWasChecked(t *testing.T) {
 	tcp4, _ := segment(guest4, client4)
 	tcp6, _ := segment(guest6, client6)
-	query := udp(guest4, metadata[2], 53, []byte("data")).frame(GatewayMAC, guestMAC)
+	query := udp(guest4, metadata[2], 53, []byte("data")).Frame(GatewayMAC, guestMAC)
 	for _, frame := range [][]byte{tcp4, tcp6, query} {
-		want, _ := ParsePacket(frame)
-		for _, gso := range []uint8{vswitch.GSONone, vswitch.GSOTCPv4, vswitch.GSOTCPv6} {
+		want, _ := packet.InFrame(frame)
+		for _, gso := range []uint8{packet.GSONone, packet.GSOTCPv4, packet.GSOTCPv6} {
 			for i := range uint16(80 * 40) {
-				o := event.Offload{Flags: vswitch.NeedsChecksum, GSOType: gso, GSOSize: 50, CsumStart: i / 40, CsumOffset: i % 40}
+				o := event.Offload{Flags: packet.NeedsChecksum, GSOType: gso, GSOSize: 50, CsumStart: i / 40, CsumOffset: i % 40}
 				for _, f := range leaving(event.Frame{Offload: o, Data: frame}) {
-					f.Offload.GSOType = vswitch.GSONone // a card may trust the two offsets, although it cuts the segment
+					f.Offload.GSOType = packet.GSONone // a card may trust the two offsets, although it cuts the segment
 					vswitch.Segment(f, func(wire []byte) {
-						if p, _ := ParsePacket(wire); p.From != want.From || p.To != want.To || isForMetadata(p) || vswitch.MAC(wire) != GatewayMAC {
+						if p, _ := packet.InFrame(wire); p.From != want.From || p.To != want.To || isForMetadata(p) || vswitch.MAC(wire) != GatewayMAC {
 							t.Fatalf("with %+v, the wire gets %x", o, wire)
 						}
 					})
@@ -52,13 +53,13 @@ func TestOffloadsKeepWhatWasChecked(t *testing.T) {
 
 // The usual offloads stay with the kernel, and the gateway completes the checksum of a packet in a tunnel.
 func TestOffloadsWork(t *testing.T) {
-	for guest, gso := range map[netip.Addr]uint8{guest4: vswitch.GSOTCPv4, guest6: vswitch.GSOTCPv6} {
+	for guest, gso := range map[netip.Addr]uint8{guest4: packet.GSOTCPv4, guest6: packet.GSOTCPv6} {
 		frame, start := segment(guest, pairs[guest])
-		usual := event.Offload{Flags: vswitch.NeedsChecksum, GSOType: gso, GSOSize: 50, CsumStart: start, CsumOffset: 16}
+		usual := event.Offload{Flags: packet.NeedsChecksum, GSOType: gso, GSOSize: 50, CsumStart: start, CsumOffset: 16}
 		if sent := leaving(event.Frame{Offload: usual, Data: frame}); len(sent) != 1 || sent[0].Offload != usual {
 			t.Errorf("a large segment leaves as %+v", sent)
 		}
-		inner := event.Offload{Flags: vswitch.NeedsChecksum, CsumStart: start + 50, CsumOffset: 16}
+		inner := event.Offload{Flags: packet.NeedsChecksum, CsumStart: start + 50, CsumOffset: 16}
 		if sent := leaving(event.Frame{Offload: inner, Data: frame}); len(sent) != 1 || sent[0].Offload != (event.Offload{}) || bytes.Equal(sent[0].Data[start:], frame[start:]) {
 			t.Errorf("a packet in a tunnel leaves as %+v", sent)
 		}
@@ -69,12 +70,12 @@ func TestOffloadsWork(t *testing.T) {
 func TestSourceRoutes(t *testing.T) {
 	withOptions := func(options ...byte) []byte {
 		frame, start := segment(guest4, client4)
-		frame[etherLen] += byte(len(options) / 4)
+		frame[packet.EthernetLen] += byte(len(options) / 4)
 		return slices.Insert(frame, int(start), options...)
 	}
 	withHeaders := func(first byte, headers ...byte) []byte {
 		frame, start := segment(guest6, client6)
-		frame[etherLen+6] = first
+		frame[packet.EthernetLen+6] = first
 		return slices.Insert(frame, int(start), headers...)
 	}
 	const tcp = unix.IPPROTO_TCP

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"tandem/internal/core/drops"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/tap"
 	"tandem/internal/machine/event"
@@ -105,12 +106,15 @@ func (p *Port) note(network Network, groups memberships) {
 		if d, _ := network.Uplink(a.ip); d.Index != 0 {
 			a.uplink.Store(&d.MAC)
 			if a.ip.Is6() {
-				wanted = append(wanted, membership{SolicitedNode(a.ip), d.Index})
+				wanted = append(wanted, membership{vswitch.SolicitedNode(a.ip), d.Index})
 			}
 		}
 	}
 	groups.keep(wanted)
 }
+
+// CountDropsIn makes the gateway count the guest's packets that it drops in c. It must be called before Start.
+func (p *Port) CountDropsIn(c *drops.Counter) { p.gateway.dropped = c }
 
 // Start gives the tap its carrier, which makes this server's filters deliver the guest's packets here.
 func (p *Port) Start(loop *tap.Loop) error {

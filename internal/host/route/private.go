@@ -8,11 +8,12 @@ import (
 	"net/netip"
 	"slices"
 
-	"tandem/internal/core/drops"
-	"tandem/internal/machine/event"
-
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"tandem/internal/core/drops"
+	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // No packet with the address of a private card ever passes an uplink. The gateway sends all of the guest's packets to its tap as usual,
@@ -57,12 +58,12 @@ func (c Config) mayReach(ip netip.Addr) bool {
 }
 
 // translate gives the outlet a packet that the tap's filter has sent back. There is no NAT for other protocols.
-func (g *gateway) translate(p Packet, f event.Frame) {
+func (g *gateway) translate(p packet.IP, f event.Frame) {
 	switch {
 	case !g.Private || !g.Has(p.From):
 	case slices.Contains(g.directory.Load().Machines, p.To):
-		g.dropped.Count(drops.Machine, p.summary())
-	case p.protocol == unix.IPPROTO_TCP || p.protocol == unix.IPPROTO_UDP:
+		g.drop(drops.Machine, p)
+	case p.Protocol == packet.TCP || p.Protocol == packet.UDP:
 		g.outlet(f)
 	}
 }

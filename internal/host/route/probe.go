@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/core/vswitch"
+	"tandem/internal/machine/packet"
 )
 
 // A probe is a UDP packet to the guest's address that takes the clients' path. It has probeMagic, a probeKind, and padding
@@ -35,19 +36,20 @@ const (
 	probeBeacon       // only shows the primary by which way packets arrive
 )
 
-func isProbe(d datagram) bool {
-	return d.to.Port() == ProbePort && len(d.data) > len(probeMagic) && len(d.data) <= maxMTU && bytes.HasPrefix(d.data, []byte(probeMagic))
+func isProbe(d packet.Datagram) bool {
+	return d.To.Port() == ProbePort && len(d.Data) > len(probeMagic) && len(d.Data) <= maxMTU && bytes.HasPrefix(d.Data, []byte(probeMagic))
 }
 
 // refusesReply reports whether a packet is the ICMP error of a machine that has stopped waiting for the reply to its probe. The guest
 // has not sent that reply, so its firewall would count the error as a stranger's packet.
-func refusesReply(p Packet) bool {
+func refusesReply(p packet.IP) bool {
 	const unreachable4, unreachable6, icmpLen = 3, 1, 8
-	protocol, kind, quoted := byte(unix.IPPROTO_ICMP), byte(unreachable4), icmpLen+ipv4Len+udpLen
+	protocol, kind := byte(packet.ICMP), byte(unreachable4)
 	if p.To.Is6() {
-		protocol, kind, quoted = unix.IPPROTO_ICMPV6, unreachable6, icmpLen+ipv6Len+udpLen
+		protocol, kind = packet.ICMPv6, unreachable6
 	}
-	return p.protocol == protocol && len(p.payload) > quoted && p.payload[0] == kind && bytes.HasPrefix(p.payload[quoted:], []byte(probeMagic))
+	b, quoted := p.Payload(), icmpLen+headerLen(p.To)+packet.UDPLen
+	return p.Protocol == protocol && len(b) > quoted && b[0] == kind && bytes.HasPrefix(b[quoted:], []byte(probeMagic))
 }
 
 func newProbe(kind probeKind, size int) []byte {
@@ -75,11 +77,7 @@ func Ask(ctx context.Context, ip netip.Addr, size int, wait time.Duration) error
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	size = min(size, pathMTU(conn, ip))
-	size -= udpLen + ipv4Len
-	if ip.Is6() {
-		size -= ipv6Len - ipv4Len
-	}
+	size = min(size, pathMTU(conn, ip)) - headerLen(ip) - packet.UDPLen
 	const tries = 2
 	probe := newProbe(probeRequest, size)
 	want := bytes.Clone(probe)

@@ -42,7 +42,7 @@ func (n Network) hasTurn(tap string, now time.Time, calm bool) bool {
 type routers struct {
 	mu     sync.Mutex
 	onLink bool
-	list   []station // with a zero MAC address if the server knows none
+	list   []vswitch.Station // with a zero MAC address if the server knows none
 	turn   int
 	asked  map[netip.Addr]time.Time // when each was first asked; zero once it has answered
 }
@@ -50,11 +50,11 @@ type routers struct {
 // survey looks for the routers of an address.
 func (r *routers) survey(n Network, ip netip.Addr) {
 	uplink, onLink := n.Uplink(ip)
-	var list []station
+	var list []vswitch.Station
 	if onLink {
 		known := rtnl.Neighbours(uplink.Index)
 		for _, router := range n.routersFor(ip, uplink.Index) {
-			list = append(list, station{known[router], router})
+			list = append(list, vswitch.Station{MAC: known[router], IP: router})
 		}
 	}
 	r.mu.Lock()
@@ -69,15 +69,15 @@ func (r *routers) hasLAN() bool {
 }
 
 // next returns the router that is to be asked now.
-func (r *routers) next(now time.Time) (router station, ok bool) {
+func (r *routers) next(now time.Time) (router vswitch.Station, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.list) == 0 {
 		return router, false
 	}
 	router, r.turn = r.list[r.turn%len(r.list)], r.turn+1
-	if _, before := r.asked[router.ip]; !before {
-		r.asked[router.ip] = now
+	if _, before := r.asked[router.IP]; !before {
+		r.asked[router.IP] = now
 	}
 	return router, true
 }
@@ -95,8 +95,8 @@ func (r *routers) silent(now time.Time) netip.Addr {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, router := range r.list {
-		if at := r.asked[router.ip]; !at.IsZero() && now.Sub(at) >= answerTime {
-			return router.ip
+		if at := r.asked[router.IP]; !at.IsZero() && now.Sub(at) >= answerTime {
+			return router.IP
 		}
 	}
 	return netip.Addr{}
@@ -114,13 +114,13 @@ func (g *gateway) askForReminders() {
 }
 
 func (g *gateway) remind(a *address) {
-	g.sendToLAN(a, station.announce)
+	g.sendToLAN(a, vswitch.Station.Announce)
 	router, ok := a.routers.next(time.Now())
 	switch {
 	case !ok:
-	case router.mac != vswitch.MAC{}:
-		g.sendToLAN(a, func(s station) []byte { return s.ask(router) })
+	case router.MAC != vswitch.MAC{}:
+		g.sendToLAN(a, func(s vswitch.Station) []byte { return s.Ask(router) })
 	default:
-		g.sendToLAN(a, func(s station) []byte { return s.askAll(router.ip) })
+		g.sendToLAN(a, func(s vswitch.Station) []byte { return s.AskAll(router.IP) })
 	}
 }

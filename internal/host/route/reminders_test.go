@@ -16,25 +16,25 @@ func TestReminders(t *testing.T) {
 	later := time.Now().Add(time.Hour)
 	for guest, client := range pairs {
 		for _, mac := range []vswitch.MAC{clientMAC, {}} {
-			b, self := newBench(), station{serverMAC, guest}
+			b, self := newBench(), vswitch.Station{MAC: serverMAC, IP: guest}
 			routers := &b.address(guest).routers
-			routers.onLink, routers.list = true, []station{{mac, client}}
+			routers.onLink, routers.list = true, []vswitch.Station{{MAC: mac, IP: client}}
 			b.askForReminders()
 			if len(b.replies) != 1 || len(b.sent) != 0 {
 				t.Fatalf("%v: the guest gets %x, and the LAN %x", guest, b.replies, b.sent)
 			}
-			sent, _ := b.says(station{guestMAC, guest}.answer(station{vswitch.MAC(b.replies[0][6:]), client}, 0))
-			question := self.ask(station{mac, client})
+			sent, _ := b.says(vswitch.Station{MAC: guestMAC, IP: guest}.Answer(vswitch.Station{MAC: vswitch.MAC(b.replies[0][6:]), IP: client}, 0))
+			question := self.Ask(vswitch.Station{MAC: mac, IP: client})
 			if mac != clientMAC {
-				question = self.askAll(client)
+				question = self.AskAll(client)
 			}
-			if len(sent) != 2 || !bytes.Equal(sent[0], self.announce()) || !bytes.Equal(sent[1], question) {
+			if len(sent) != 2 || !bytes.Equal(sent[0], self.Announce()) || !bytes.Equal(sent[1], question) {
 				t.Fatalf("%v: the LAN gets %x", guest, sent)
 			}
-			if b.gets(station{clientMAC, client.Next()}.answer(self, 0)); routers.silent(later) != client {
+			if b.gets(vswitch.Station{MAC: clientMAC, IP: client.Next()}.Answer(self, 0)); routers.silent(later) != client {
 				t.Errorf("%v counts as reminded", client)
 			}
-			if b.gets(station{clientMAC, client}.answer(self, 0)) != nil || routers.silent(later).IsValid() {
+			if b.gets(vswitch.Station{MAC: clientMAC, IP: client}.Answer(self, 0)) != nil || routers.silent(later).IsValid() {
 				t.Errorf("the answer of %v reaches the guest, or does not count", client)
 			}
 		}

@@ -98,9 +98,3 @@ func (c Config) sender4(guest netip.Addr) netip.Addr {
 	}
 	return netip.AddrFrom4([4]byte{169, 254, 0, 1})
 }
-
-// SolicitedNode returns the multicast group in which an IPv6 address is asked for (RFC 4291 §2.7.1).
-func SolicitedNode(ip netip.Addr) netip.Addr {
-	b := ip.As16()
-	return netip.AddrFrom16([16]byte{0xff, 2, 11: 1, 0xff, b[13], b[14], b[15]})
-}

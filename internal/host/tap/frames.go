@@ -3,13 +3,13 @@
 package tap
 
 import (
-	"encoding/binary"
 	"errors"
 
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // Frames wait in a queue in each direction. The system calls at the other end of the queues are
@@ -101,11 +101,7 @@ func (t *Tap) parse(b []byte) (f event.Frame, ok bool) {
 	if len(b) < headerLen {
 		return f, false
 	}
-	le := binary.LittleEndian
-	f.Offload = event.Offload{
-		Flags: b[0], GSOType: b[1], HdrLen: le.Uint16(b[2:]),
-		GSOSize: le.Uint16(b[4:]), CsumStart: le.Uint16(b[6:]), CsumOffset: le.Uint16(b[8:]),
-	}
+	f.Offload = packet.ParseOffload(b)
 	if !vswitch.Check(event.Frame{Offload: f.Offload, Data: b[headerLen:]}) {
 		return f, false
 	}
@@ -126,12 +122,7 @@ func (t *Tap) transmit() {
 }
 
 func (t *Tap) write(f event.Frame) error {
-	head, o, le := t.buf[:headerLen], f.Offload, binary.LittleEndian
-	head[0], head[1] = o.Flags, o.GSOType
-	le.PutUint16(head[2:], o.HdrLen)
-	le.PutUint16(head[4:], o.GSOSize)
-	le.PutUint16(head[6:], o.CsumStart)
-	le.PutUint16(head[8:], o.CsumOffset)
+	head := packet.AppendOffload(t.buf[:0], f.Offload)
 	for {
 		if _, err := unix.Writev(t.fd, [][]byte{head, f.Data}); !errors.Is(err, unix.EINTR) {
 			return err

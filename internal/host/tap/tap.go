@@ -49,6 +49,7 @@ import (
 	"tandem/internal/host"
 	"tandem/internal/host/offload"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // Config says which device.
@@ -102,7 +103,7 @@ func validName(s string) bool {
 const (
 	clonePath = "/dev/net/tun"
 
-	headerLen = 10 // struct virtio_net_hdr without num_buffers
+	headerLen = packet.OffloadLen
 
 	// What may be left to be done to frames that the kernel gives us. Those with
 	// ECN it cuts itself, as our device never offers them.

@@ -23,6 +23,7 @@ import (
 	"tandem/internal/core/world"
 	"tandem/internal/host"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 var _ world.Network = (*Tap)(nil)
@@ -274,7 +275,7 @@ func TestOffloads(t *testing.T) {
 		_, err = conn.Write(sent)
 		must(t, err)
 		f = p.recv(t, func(f event.Frame) bool { return isTCP(f) && len(f.Data) > 1514 })
-		if f.Offload.GSOType != vswitch.GSOTCPv4 || f.Offload.Flags&vswitch.NeedsChecksum == 0 {
+		if f.Offload.GSOType != packet.GSOTCPv4 || f.Offload.Flags&packet.NeedsChecksum == 0 {
 			t.Errorf("a frame of %d bytes has offload %+v", len(f.Data), f.Offload)
 		}
 		if p.Dropped() != 0 {
@@ -316,9 +317,9 @@ func (g *tcpGuest) send(t *testing.T, flags byte, payload []byte) {
 	be.PutUint16(b[48:], 65535)
 	pseudo := append(append([]byte(nil), b[26:34]...), 0, 6, byte((20+len(payload))>>8), byte(20+len(payload)))
 	be.PutUint16(b[50:], sum16(pseudo))
-	f := event.Frame{Data: append(b, payload...), Offload: event.Offload{Flags: vswitch.NeedsChecksum, HdrLen: 54, CsumStart: 34, CsumOffset: 16}}
+	f := event.Frame{Data: append(b, payload...), Offload: event.Offload{Flags: packet.NeedsChecksum, HdrLen: 54, CsumStart: 34, CsumOffset: 16}}
 	if len(payload) > 1460 {
-		f.Offload.GSOType, f.Offload.GSOSize = vswitch.GSOTCPv4, 1460
+		f.Offload.GSOType, f.Offload.GSOSize = packet.GSOTCPv4, 1460
 	}
 	g.p.send(f)
 }

@@ -11,6 +11,7 @@ import (
 	"tandem/internal/core/vswitch"
 	"tandem/internal/image/boot"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // Result is the outcome of one check.
@@ -83,8 +84,10 @@ func (c *card) sent(frame []byte) {
 	if ip, ok := vswitch.SourceIPv4(frame); ok {
 		c.address = netip.AddrFrom4(ip)
 	}
-	// IPv4 without options, UDP, from port 68 to port 67.
-	c.dhcp = c.dhcp || len(frame) >= 38 && string(frame[12:15]) == "\x08\x00\x45" && frame[23] == 17 && string(frame[34:38]) == "\x00\x44\x00\x43"
+	const clientPort, serverPort = 68, 67
+	p, _ := packet.InFrame(frame)
+	d, _ := p.Datagram()
+	c.dhcp = c.dhcp || d.From.Port() == clientPort && d.To.Port() == serverPort
 }
 
 func (c *card) finding(number int, booted bool) Finding {

@@ -11,6 +11,7 @@ import (
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/devicetest"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // Where the test's driver keeps things in guest memory. Each ring has 8 descriptors.
@@ -74,14 +75,14 @@ func (r *rig) queue(first, second uint64) {
 // template is a TCP packet for the card as a driver gives it for segmentation: without lengths, and with the sum
 // of the addresses and the protocol in place of its checksum.
 func template(payload int) []byte {
-	b := slices.Concat(mac[:], mac[:], []byte{8, 0, 0x45, 11: protocolTCP, 14: 10, 0, 0, 1, 10, 0, 0, 2, 34: 0x50, 0x10, 41: 0}, devicetest.Data(0, uint64(payload)))
-	be.PutUint16(b[50:], 0x0a00+0x0a00+1+2+protocolTCP)
+	b := slices.Concat(mac[:], mac[:], []byte{8, 0, 0x45, 11: packet.TCP, 14: 10, 0, 0, 1, 10, 0, 0, 2, 34: 0x50, 0x10, 41: 0}, devicetest.Data(0, uint64(payload)))
+	be.PutUint16(b[50:], 0x0a00+0x0a00+1+2+packet.TCP)
 	return b
 }
 
-// packet is the same with its lengths and checksums, as the switch computes them.
-func packet(payload int) (b []byte) {
-	vswitch.Segment(event.Frame{Data: template(payload), Offload: event.Offload{GSOType: segmentTCPv4, GSOSize: 9000}}, func(f []byte) { b = f })
+// whole is the same with its lengths and checksums, as the switch computes them.
+func whole(payload int) (b []byte) {
+	vswitch.Segment(event.Frame{Data: template(payload), Offload: event.Offload{GSOType: packet.GSOTCPv4, GSOSize: 9000}}, func(f []byte) { b = f })
 	return b
 }
 
@@ -93,8 +94,8 @@ func TestSegmentation(t *testing.T) {
 		tag     uint64
 		want    event.Offload
 	}{
-		{3001, 0, event.Offload{Flags: needsChecksum, GSOType: segmentTCPv4, GSOSize: 1000, HdrLen: 54, CsumStart: 34, CsumOffset: 16}},
-		{1000, cmdTag, event.Offload{Flags: needsChecksum, CsumStart: 38, CsumOffset: 16}},
+		{3001, 0, event.Offload{Flags: packet.NeedsChecksum, GSOType: packet.GSOTCPv4, GSOSize: 1000, HdrLen: 54, CsumStart: 34, CsumOffset: 16}},
+		{1000, cmdTag, event.Offload{Flags: packet.NeedsChecksum, CsumStart: 38, CsumOffset: 16}},
 	} {
 		r := newRig(t, 0)
 		const data = 1<<20 | (cmdExtended|cmdSegment)<<24
@@ -108,7 +109,7 @@ func TestSegmentation(t *testing.T) {
 			t.Fatalf("%d frames, or no report of them", len(r.Out))
 		}
 		out, _ := r.Out[0].(event.FrameOut)
-		want, f := packet(c.payload), out.Frame
+		want, f := whole(c.payload), out.Frame
 		if c.tag != 0 {
 			want = slices.Insert(want, etherType, 0x81, 0, 0, 7)
 		}
@@ -124,7 +125,7 @@ func TestSegmentation(t *testing.T) {
 // Each of the three kinds of descriptor gets a frame with its lengths and status.
 func TestDescriptors(t *testing.T) {
 	const good = done | endOfFrame | goodIP | goodTransport
-	frame := packet(1400)
+	frame := whole(1400)
 	for name, c := range map[string]struct {
 		control, filter uint64
 		fields          map[int]uint16
@@ -152,10 +153,10 @@ func TestDescriptors(t *testing.T) {
 // bad checksum is not called good.
 func TestBacklog(t *testing.T) {
 	r := newRig(t, rctlStripCRC)
-	damaged := packet(100)
+	damaged := whole(100)
 	damaged[99]++
 	r.Put(regCTRL, ctrlVLAN)
-	r.arrive(packet(0), slices.Insert(damaged, etherType, 0x81, 0, 0, 7), packet(1500))
+	r.arrive(whole(0), slices.Insert(damaged, etherType, 0x81, 0, 0, 7), whole(1500))
 	if r.restore(); !r.Waiting() || r.Raised || r.Stats().RxDropped != 1 {
 		t.Fatalf("the pin is %v, and the counts are %+v", r.Raised, r.Stats())
 	}
@@ -198,8 +199,8 @@ func TestVectors(t *testing.T) {
 	r := newRig(t, 0)
 	r.MSIX = true
 	r.Put(regIVAR, 0xa_09_0b, regEIAC, causeRxQueue, regIAM, causeRxQueue, regCTRLEXT, extMaskOnVector, regIMS, vectorCauses, rxRing+ringTail, 7)
-	r.arrive(packet(0))
-	r.arrive(packet(0))
+	r.arrive(whole(0))
+	r.arrive(whole(0))
 	r.SetLink(false)
 	causes := r.Get(regICR)
 	r.Put(regIMS, causeRxQueue, regIMS, causeRxQueue)
@@ -263,7 +264,7 @@ func FuzzDevice(f *testing.F) {
 		}
 		for _, o := range r.Out {
 			out, _ := o.(event.FrameOut)
-			if f := out.Frame; len(f.Data) < etherHeader || len(f.Data) > vswitch.MaxFrame || int(f.Offload.CsumStart+f.Offload.CsumOffset)+2 > len(f.Data) {
+			if f := out.Frame; len(f.Data) < packet.EthernetLen || len(f.Data) > vswitch.MaxFrame || int(f.Offload.CsumStart+f.Offload.CsumOffset)+2 > len(f.Data) {
 				t.Fatalf("a frame of %d bytes with %+v", len(f.Data), f.Offload)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"tandem/internal/machine/bus"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 	"tandem/internal/machine/virtio/net"
 )
 
@@ -94,8 +95,8 @@ func (d *Device) takes(f event.Frame) bool {
 	if d.registers.has(regRCTL, rctlLong) {
 		limit = maxLongFrame
 	}
-	return d.registers.has(regRCTL, rctlEnable) && len(f.Data) >= etherHeader && len(f.Data) <= limit &&
-		f.Offload.GSOType == 0 && f.Offload.Flags&needsChecksum == 0
+	return d.registers.has(regRCTL, rctlEnable) && len(f.Data) >= packet.EthernetLen && len(f.Data) <= limit &&
+		f.Offload.GSOType == 0 && f.Offload.Flags&packet.NeedsChecksum == 0
 }
 
 // wants applies the filters (§7.1.1).
@@ -118,10 +119,10 @@ func (d *Device) wants(frame []byte) bool {
 }
 
 func (d *Device) tag(frame []byte) (tag uint16, ok bool) {
-	if len(frame) < etherHeader+tagSize || be.Uint16(frame[etherType:]) != uint16(d.registers.get(regVET)) {
+	if len(frame) < packet.EthernetLen+tagSize || be.Uint16(frame[etherType:]) != uint16(d.registers.get(regVET)) {
 		return 0, false
 	}
-	return be.Uint16(frame[etherHeader:]), true
+	return be.Uint16(frame[packet.EthernetLen:]), true
 }
 
 // arrival is a frame as the driver gets it.
@@ -172,7 +173,7 @@ func (d *Device) buffers() (sizes [4]int, units uint32) {
 func (d *Device) put(f event.Frame) bool {
 	q := d.registers.ring(rxRing)
 	sizes, units := d.buffers()
-	if q.available() < units || len(f.Data) < etherHeader {
+	if q.available() < units || len(f.Data) < packet.EthernetLen {
 		return false
 	}
 	a := d.prepare(f.Data)

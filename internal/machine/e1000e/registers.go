@@ -2,6 +2,8 @@
 
 package e1000e
 
+import "tandem/internal/machine/packet"
+
 // The registers that have an effect (§10.2.1).
 const (
 	regCTRL     = 0x0000
@@ -80,7 +82,7 @@ var defaults = []struct {
 	off   uint64
 	value uint32
 }{
-	{regCTRL, 0x0010_0241}, {regSTATUS, statusPHYWasReset}, {regEECD, eecdAlways}, {regMDIC, mdicReady}, {regVET, typeVLAN},
+	{regCTRL, 0x0010_0241}, {regSTATUS, statusPHYWasReset}, {regEECD, eecdAlways}, {regMDIC, mdicReady}, {regVET, packet.TypeVLAN},
 	{regEEMNGCTL, 0x8004_0000}, {regPSRCTL, 0x0004_0402}, {regRXCSUM, checkIP | checkTransport},
 	{0x0e00, 0x0706_8302}, // LEDCTL
 	{0x0f00, 0x0000_0008}, // EXTCNF_CTRL

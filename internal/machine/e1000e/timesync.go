@@ -4,6 +4,7 @@ package e1000e
 
 import (
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 	"tandem/internal/machine/state"
 )
 
@@ -151,15 +152,15 @@ func (t *timeSync) stampReceived(frame []byte) bool {
 // message returns the PTP message in a frame, or nil if there is none.
 func (t *timeSync) message(frame []byte) (message []byte, inUDP bool) {
 	const udpHeader, ptpHeader = 8, 34
-	p, udp := frame[etherHeader:], 0
+	p, udp := frame[packet.EthernetLen:], 0
 	switch kind := be.Uint16(frame[etherType:]); {
 	case len(p) < ptpHeader:
 	case kind == uint16(*t.word(regRXMTRL)):
 		return p, false
-	case kind == typeIPv4 && p[9] == protocolUDP:
+	case kind == packet.TypeIPv4 && p[9] == packet.UDP:
 		udp = int(p[0]&0xf) * 4
-	case kind == typeIPv6 && p[6] == protocolUDP:
-		udp = ipv6Header
+	case kind == packet.TypeIPv6 && p[6] == packet.UDP:
+		udp = packet.IPv6Len
 	}
 	if udp == 0 || len(p) < udp+udpHeader+ptpHeader || le.Uint16(p[udp+2:]) != uint16(*t.word(regRXUDP)) {
 		return nil, false

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 	"tandem/internal/machine/state"
 )
 
@@ -47,7 +48,7 @@ func TestReceiveStamps(t *testing.T) {
 	ptp := func(kind, version byte) []byte { return []byte{kind, version, 43: 0} }
 	direct := func(m []byte) []byte { return slices.Concat(mac[:], mac[:], []byte{0x88, 0xf7}, m) }
 	inUDP := func(m []byte) []byte {
-		return slices.Concat(mac[:], mac[:], []byte{8, 0, 0x45, 11: protocolUDP, 24: portPTP >> 8, portPTP & 0xff, 29: 0}, m)
+		return slices.Concat(mac[:], mac[:], []byte{8, 0, 0x45, 11: packet.UDP, 24: portPTP >> 8, portPTP & 0xff, 29: 0}, m)
 	}
 	frames := [][]byte{direct(ptp(0, 2)), inUDP(ptp(0, 2)), inUDP(ptp(0, 1)), direct(ptp(1, 2)), direct(ptp(8, 2)), slices.Concat(mac[:], make([]byte, 54))}
 	for filter, want := range map[uint64][]int{stampV2Ethernet: {0}, stampV1UDP: {2}, stampV2: {0, 1}, stampV2Events: {0, 1, 3}, stampAll: {0, 1, 2, 3, 4, 5}} {

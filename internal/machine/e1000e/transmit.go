@@ -5,6 +5,7 @@ package e1000e
 import (
 	"tandem/internal/machine/bus"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 const (
@@ -25,12 +26,7 @@ const (
 
 	extendedStamp = 1 << 4 // beside the status of a data descriptor
 
-	// Values of event.Offload.
-	needsChecksum = 1
-	segmentTCPv4  = 1
-	segmentTCPv6  = 4
-
-	maxFrame = 65535 + etherHeader
+	maxFrame = 65535 + packet.EthernetLen
 	// maxBurst is how many bytes one store may send. Further frames are dropped, so that a driver can't fill the
 	// host's memory.
 	maxBurst = 16 << 20
@@ -117,7 +113,7 @@ func (d *Device) send(contexts *[2]context, room int) (size int) {
 	if first.isContext() {
 		return 0
 	}
-	if !d.link && !d.loopsBack() || size < etherHeader || size > min(room, maxFrame) {
+	if !d.link && !d.loopsBack() || size < packet.EthernetLen || size > min(room, maxFrame) {
 		d.stats.TxDropped++
 		return 0
 	}
@@ -185,16 +181,16 @@ func (s span) insert(frame []byte) bool {
 	if s.first >= end || s.field+2 > len(frame) {
 		return false
 	}
-	be.PutUint16(frame[s.field:], ^sum(frame[s.first:end], 0))
+	be.PutUint16(frame[s.field:], ^packet.Sum(frame[s.first:end], 0))
 	return true
 }
 
 // leave leaves a checksum to the network, if that can compute it.
 func (s span) leave(f *event.Frame) bool {
-	if s.last != 0 || s.first < etherHeader+ipv4Header || s.field < s.first || s.field+2 > len(f.Data) {
+	if s.last != 0 || s.first < packet.EthernetLen+packet.IPv4Len || s.field < s.first || s.field+2 > len(f.Data) {
 		return s.insert(f.Data)
 	}
-	f.Offload.Flags, f.Offload.CsumStart, f.Offload.CsumOffset = needsChecksum, uint16(s.first), uint16(s.field-s.first)
+	f.Offload.Flags, f.Offload.CsumStart, f.Offload.CsumOffset = packet.NeedsChecksum, uint16(s.first), uint16(s.field-s.first)
 	return true
 }
 
@@ -203,22 +199,22 @@ func (s span) leave(f *event.Frame) bool {
 func (c *context) segment(f *event.Frame) bool {
 	const tcpHeader, tcpChecksum = 20, 16
 	ip, tcp, header, size := c.ip().first, c.transport().first, int(c[13]), le.Uint16(c[14:])
-	kind, least := uint8(segmentTCPv6), ipv6Header
+	kind, least := uint8(packet.GSOTCPv6), packet.IPv6Len
 	if c[11]&contextIPv4 != 0 {
-		kind, least = segmentTCPv4, ipv4Header
+		kind, least = packet.GSOTCPv4, packet.IPv4Len
 	}
 	b := f.Data
-	if c[11]&contextTCP == 0 || size == 0 || ip < etherHeader || tcp < ip+least || header < tcp+tcpHeader || header > len(b) {
+	if c[11]&contextTCP == 0 || size == 0 || ip < packet.EthernetLen || tcp < ip+least || header < tcp+tcpHeader || header > len(b) {
 		return false
 	}
-	if kind == segmentTCPv4 {
+	if kind == packet.GSOTCPv4 {
 		be.PutUint16(b[ip+2:], uint16(len(b)-ip))
 		be.PutUint16(b[ip+10:], 0)
 		span{ip, ip + 10, tcp - 1}.insert(b)
 	} else {
-		be.PutUint16(b[ip+4:], uint16(len(b)-ip-ipv6Header))
+		be.PutUint16(b[ip+4:], uint16(len(b)-ip-packet.IPv6Len))
 	}
-	be.PutUint16(b[tcp+tcpChecksum:], sum(b[tcp+tcpChecksum:][:2], len(b)-tcp))
+	be.PutUint16(b[tcp+tcpChecksum:], packet.Sum(b[tcp+tcpChecksum:][:2], len(b)-tcp))
 	if len(b)-header > int(size) {
 		f.Offload = event.Offload{GSOType: kind, GSOSize: size, HdrLen: uint16(header)}
 	}
@@ -229,7 +225,7 @@ func (c *context) segment(f *event.Frame) bool {
 func insertTag(f *event.Frame, whole []byte, kind, tag uint16) {
 	copy(whole, f.Data[:etherType])
 	be.PutUint16(whole[etherType:], kind)
-	be.PutUint16(whole[etherHeader:], tag)
+	be.PutUint16(whole[packet.EthernetLen:], tag)
 	f.Data = whole
 	f.Offload.CsumStart += bus.Bit[uint16](f.Offload.Flags != 0, tagSize)
 	f.Offload.HdrLen += bus.Bit[uint16](f.Offload.GSOType != 0, tagSize)

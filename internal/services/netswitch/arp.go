@@ -55,7 +55,7 @@ func (g *gateway) injectARP(src vswitch.MAC, frame []byte) {
 	}
 	from, target := a.Sender.IP, a.Target.IP
 	if a.Sender.MAC == src && g.cfg.station(from) && from != g.cfg.Gateway && from != g.cfg.HostAlias {
-		g.dhcp.inUse(time.Since(g.start), src, from)
+		g.pool.inUse(time.Since(g.start), src, from)
 		g.follow(src, from)
 	}
 	if target == g.cfg.Gateway || target == g.cfg.HostAlias {
@@ -75,21 +75,15 @@ func (g *gateway) follow(m vswitch.MAC, ip netip.Addr) {
 		return
 	case !ok || h.mac == m:
 		h.mac, h.heard = m, time.Now()
-	case !h.asked && take(g.asking):
-		if !g.enter() {
-			give(g.asking)
-			return
-		}
-		h.asked = true
-		go g.contest(h.mac, m, ip)
+	case !h.asked:
+		old := h.mac
+		h.asked = g.spawnIn(g.asking, func() { g.contest(old, m, ip) })
 	}
 	g.hosts.known[ip] = h
 }
 
 // contest lets a claim to an address stand if nobody answers for it where it was.
 func (g *gateway) contest(old, claimant vswitch.MAC, ip netip.Addr) {
-	defer g.wg.Done()
-	defer give(g.asking)
 	asked := time.Now()
 	g.emit(event.Frame{Data: vswitch.AskARP(gatewayMAC, [4]byte{}, old, ip.As4())})
 	sleep(g.ctx, askFor)
@@ -108,9 +102,4 @@ func (g *gateway) contest(old, claimant vswitch.MAC, ip netip.Addr) {
 		g.hosts.known[ip] = host{mac: claimant, heard: time.Now()}
 		g.stack.RemoveNeighbor(nic, ipv4.ProtocolNumber, ip) // it asks again
 	}
-}
-
-// probe asks who has an address, without a claim to it (RFC 5227 §2.1.1).
-func (g *gateway) probe(ip netip.Addr) {
-	g.emit(event.Frame{Data: vswitch.ProbeARP(gatewayMAC, ip.As4())})
 }

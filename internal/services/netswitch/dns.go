@@ -22,7 +22,7 @@ import (
 const (
 	dnsPort     = 53
 	dnsTimeout  = 5 * time.Second // for one resolver, as in resolv.conf(5)
-	dnsPatience = 3 * time.Second // until the next one is asked too, whose answer must still reach a guest that waits 5 s
+	dnsFailover = 3 * time.Second // until the next one is asked too, whose answer must still reach a guest that waits 5 s
 	dnsIdle     = 10 * time.Second
 	maxDNS      = 256 // questions and TCP connections at a time
 	maxUDPReply = 65535
@@ -48,16 +48,6 @@ func (g *gateway) serveDNS(ip netip.Addr) error {
 	return nil
 }
 
-// spawn runs f on a goroutine that close waits for.
-func (g *gateway) spawn(f func()) {
-	if g.enter() {
-		go func() {
-			defer g.wg.Done()
-			f()
-		}()
-	}
-}
-
 func (g *gateway) serveDNSOverUDP(c *gonet.UDPConn, slots chan struct{}) {
 	defer context.AfterFunc(g.ctx, func() { c.Close() })()
 	b := make([]byte, 65535)
@@ -67,12 +57,8 @@ func (g *gateway) serveDNSOverUDP(c *gonet.UDPConn, slots chan struct{}) {
 			sleep(g.ctx, time.Millisecond) // an ICMP error of an earlier reply
 			continue
 		}
-		if !take(slots) {
-			continue // the client asks again
-		}
 		question := append([]byte(nil), b[:n]...)
-		g.spawn(func() {
-			defer give(slots)
+		g.spawnIn(slots, func() { // without a slot, the client asks again
 			if reply := g.resolve("udp", question); reply != nil {
 				c.WriteTo(reply, from)
 			}
@@ -84,27 +70,19 @@ func (g *gateway) serveDNSOverTCP(l *gonet.TCPListener, slots chan struct{}) {
 	defer context.AfterFunc(g.ctx, func() { l.Close() })()
 	for {
 		c, err := l.Accept()
-		if g.ctx.Err() != nil || err != nil {
-			if err == nil {
-				c.Close()
-			}
+		if err != nil {
 			return
 		}
-		if !take(slots) {
+		if !g.spawnIn(slots, func() { g.serveDNSConn(c) }) {
 			c.Close()
-			continue
 		}
-		g.spawn(func() {
-			defer give(slots)
-			defer c.Close()
-			defer context.AfterFunc(g.ctx, func() { c.Close() })()
-			g.serveDNSConn(c)
-		})
 	}
 }
 
 // serveDNSConn answers one question after the other (RFC 7766).
 func (g *gateway) serveDNSConn(c net.Conn) {
+	defer c.Close()
+	defer context.AfterFunc(g.ctx, func() { c.Close() })()
 	for {
 		c.SetDeadline(time.Now().Add(dnsIdle))
 		question, err := readDNS(c)
@@ -128,8 +106,10 @@ func readDNS(r io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	b := make([]byte, binary.BigEndian.Uint16(n[:]))
-	_, err := io.ReadFull(r, b)
-	return b, err
+	if _, err := io.ReadFull(r, b); err != nil {
+		return nil, err
+	}
+	return b, nil
 }
 
 func writeDNS(w io.Writer, m []byte) error {
@@ -170,7 +150,7 @@ func (g *gateway) askInTurn(network string, resolvers []string, question []byte)
 			})
 		}
 		select {
-		case <-time.After(dnsPatience):
+		case <-time.After(dnsFailover):
 		case reply := <-replies:
 			heard++
 			switch h, err := new(dnsmessage.Parser).Start(reply); {
@@ -210,11 +190,7 @@ func askResolver(ctx context.Context, network, resolver string, question []byte)
 		if err := writeDNS(c, question); err != nil {
 			return nil, err
 		}
-		reply, err := readDNS(c)
-		if err != nil {
-			return nil, err
-		}
-		return reply, nil
+		return readDNS(c)
 	}
 	if _, err := c.Write(question); err != nil {
 		return nil, err

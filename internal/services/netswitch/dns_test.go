@@ -60,7 +60,7 @@ func TestResolversInTurn(t *testing.T) {
 		"only a refusal":  {[]resolver{{code: dnsmessage.RCodeRefused}}, dnsmessage.RCodeRefused},
 		"silence":         {[]resolver{silent, works}, works.code},
 		"only silence":    {[]resolver{silent}, dnsmessage.RCodeServerFailure},
-		"one that's slow": {[]resolver{{works.code, dnsPatience + 100*time.Millisecond}, silent}, works.code},
+		"one that's slow": {[]resolver{{works.code, dnsFailover + 100*time.Millisecond}, silent}, works.code},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -5,7 +5,6 @@ package netswitch
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"net"
 	"net/netip"
@@ -24,6 +23,8 @@ import (
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
+	"tandem/internal/services/dhcp"
 )
 
 const nic = 1
@@ -60,7 +61,7 @@ type gateway struct {
 	emit   func(event.Frame)
 	stack  *stack.Stack
 	link   *link
-	dhcp   *dhcp
+	pool   *pool
 	hosts  hosts
 	start  time.Time
 
@@ -80,7 +81,7 @@ type gateway struct {
 // frame that the gateway sends; it must not block and must not call inject.
 func newGateway(cfg Config, emit func(event.Frame)) (g *gateway, err error) {
 	g = newStack(cfg, emit, maxFlowsTCP, arp.NewProtocol)
-	g.dhcp = newDHCP(cfg, g.start)
+	g.pool = newPool(cfg, g.start)
 	defer func() {
 		if err != nil {
 			g.close()
@@ -197,104 +198,81 @@ func (g *gateway) inject(f event.Frame) {
 	if dst != gatewayMAC && dst != vswitch.Broadcast {
 		return
 	}
-	packet := f.Data[header.EthernetMinimumSize:]
-	switch protocol := tcpip.NetworkProtocolNumber(binary.BigEndian.Uint16(f.Data[12:])); protocol {
-	case header.ARPProtocolNumber:
+	if packet.Type(f.Data) == packet.TypeARP {
 		g.injectARP(src, f.Data)
-	case header.IPv4ProtocolNumber:
-		g.injectIPv4(src, packet)
+	} else if p, ok := packet.InFrame(f.Data); ok && p.To.Is4() && p.End <= len(p.Bytes) {
+		g.injectIPv4(src, p)
 	}
 }
 
-func (g *gateway) injectIPv4(src vswitch.MAC, packet []byte) {
-	h := header.IPv4(packet)
-	if !h.IsValid(len(packet)) {
-		return
-	}
-	from, to := netip.AddrFrom4(h.SourceAddress().As4()), netip.AddrFrom4(h.DestinationAddress().As4())
-	if h.TransportProtocol() == header.UDPProtocolNumber && (to == g.cfg.Gateway || to == broadcastAll) && g.injectDHCP(src, h) {
+func (g *gateway) injectIPv4(src vswitch.MAC, p packet.IP) {
+	from, to := p.From, p.To
+	if d, isUDP := p.Datagram(); isUDP && d.To.Port() == dhcpv4.ServerPort && (to == g.cfg.Gateway || to == dhcp.Everybody) {
+		g.injectDHCP(src, d.Data)
 		return
 	}
 	own := to == g.cfg.Gateway || to == g.cfg.HostAlias
 	switch {
 	case !g.cfg.station(from):
 		return // replies would have nowhere to go
-	case to.IsMulticast() || to == broadcastAll:
+	case to.IsMulticast() || to == dhcp.Everybody:
 		return
 	case g.cfg.Subnet.Contains(to) && !own:
 		return // a neighbor, whom the guest reaches by itself
-	case h.TransportProtocol() == header.ICMPv4ProtocolNumber && !own:
+	case p.Protocol == packet.ICMP && !own:
 		return // there is no NAT for ICMP, and answering for others would be a lie
 	}
-	g.link.deliver(header.IPv4ProtocolNumber, packet)
+	g.link.deliver(header.IPv4ProtocolNumber, p.Bytes)
 }
 
-// injectDHCP answers a packet to the DHCP server; handled is false for any other.
-func (g *gateway) injectDHCP(src vswitch.MAC, h header.IPv4) (handled bool) {
-	if h.More() || h.FragmentOffset() != 0 {
-		return false
-	}
-	u := header.UDP(h.Payload())
-	if len(u) < header.UDPMinimumSize || u.DestinationPort() != dhcpv4.ServerPort {
-		return false
-	}
-	request := u[header.UDPMinimumSize:]
-	if doubtful := g.dhcp.doubtful(time.Since(g.start), request); len(doubtful) == 0 {
-		g.answerDHCP(src, request)
-	} else if take(g.asking) {
-		g.askFirst(doubtful, src, bytes.Clone(request))
-	}
-	return true
-}
-
-// askFirst answers a client of DHCP when whoever has one of the addresses has had time to
-// say so (RFC 2131 §3.1, step 2).
-func (g *gateway) askFirst(doubtful []netip.Addr, src vswitch.MAC, request []byte) {
-	if !g.enter() {
-		give(g.asking)
+// injectDHCP answers a client. If somebody else may have the address, it first gives that guest time to say so (RFC 2131 §3.1, step 2).
+func (g *gateway) injectDHCP(src vswitch.MAC, message []byte) {
+	r, ok := dhcp.Parse(bytes.Clone(message))
+	if !ok || r.MAC == (vswitch.MAC{}) {
 		return
+	}
+	doubtful := g.pool.doubtful(time.Since(g.start), r)
+	if len(doubtful) == 0 {
+		g.answerDHCP(src, r)
+		return
+	}
+	g.spawnIn(g.asking, func() {
+		for _, ip := range doubtful {
+			g.emit(event.Frame{Data: vswitch.ProbeARP(gatewayMAC, ip.As4())})
+		}
+		sleep(g.ctx, askFor)
+		g.answerDHCP(src, r)
+	})
+}
+
+func (g *gateway) answerDHCP(src vswitch.MAC, r dhcp.Request) {
+	reply, leased, ok := g.pool.answer(time.Since(g.start), r)
+	if leased.IsValid() {
+		g.knows(r.MAC, leased)
+	}
+	if ok {
+		g.emit(event.Frame{Data: reply.Frame(src, gatewayMAC)})
+	}
+}
+
+// spawn runs f on a goroutine that close waits for. It reports false if the gateway is closing.
+func (g *gateway) spawn(f func()) bool {
+	if !g.enter() {
+		return false
 	}
 	go func() {
 		defer g.wg.Done()
-		defer give(g.asking)
-		for _, ip := range doubtful {
-			g.probe(ip)
-		}
-		sleep(g.ctx, askFor)
-		g.answerDHCP(src, request)
+		f()
 	}()
+	return true
 }
 
-func (g *gateway) answerDHCP(src vswitch.MAC, request []byte) {
-	reply, ok := g.dhcp.answer(time.Since(g.start), request)
-	if !ok {
-		return
-	}
-	if reply.leased {
-		g.knows(reply.mac, reply.ip)
-	}
-	g.emit(event.Frame{Data: g.dhcpFrame(src, reply)})
-}
-
-var broadcastAll = netip.AddrFrom4([4]byte{255, 255, 255, 255})
-
-// dhcpFrame wraps a reply. It goes to the station that asked; its IP address may
-// not be set yet, so ARP could not find it.
-func (g *gateway) dhcpFrame(to vswitch.MAC, r dhcpReply) []byte {
-	n := header.IPv4MinimumSize + header.UDPMinimumSize + len(r.message)
-	b := make([]byte, 0, header.EthernetMinimumSize+n)
-	b = append(b, to[:]...)
-	b = append(b, gatewayMAC[:]...)
-	b = append(b, 0x08, 0x00)
-	b = append(b, make([]byte, n)...)
-	ip := header.IPv4(b[header.EthernetMinimumSize:])
-	ip.Encode(&header.IPv4Fields{TotalLength: uint16(n), TTL: 64, Protocol: uint8(header.UDPProtocolNumber),
-		SrcAddr: g.cfg.Gateway, DstAddr: r.to})
-	ip.SetChecksum(^ip.CalculateChecksum())
-	u := header.UDP(ip.Payload())
-	u.Encode(&header.UDPFields{SrcPort: dhcpv4.ServerPort, DstPort: dhcpv4.ClientPort, Length: uint16(len(u))})
-	copy(u.Payload(), r.message) // the UDP checksum stays 0: none (RFC 768)
-	return b
+// spawnIn is spawn for work that takes one of some slots. It also reports false if none is free.
+func (g *gateway) spawnIn(slots chan struct{}, f func()) bool {
+	return take(slots) && g.spawn(func() { // a gateway that is closing needs no slot back
+		defer give(slots)
+		f()
+	})
 }
 
 // enter counts a goroutine of the gateway; false means that it is closing.
@@ -321,5 +299,4 @@ func (g *gateway) close() {
 	g.stack.Destroy()
 }
 
-// address converts an IPv4 address for the stack.
 func linkAddress(m vswitch.MAC) tcpip.LinkAddress { return tcpip.LinkAddress(bytes.Clone(m[:])) }

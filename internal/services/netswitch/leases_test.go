@@ -66,13 +66,13 @@ func TestLeaseFileIsForged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d := newDHCP(cfg, time.Now()); len(d.leases) > 0 {
+		if d := newPool(cfg, time.Now()); len(d.leases) > 0 {
 			t.Errorf("%s: %v", text, d.leases)
 		}
 	}
 	cfg, _ := Config{LeaseFile: filepath.Join(path, "none")}.complete()
-	d := newDHCP(cfg, time.Now())
-	if r, ok := d.answer(0, dhcpRequestMessage(client(1), dhcpRequest, guestIP)); !ok || !r.leased {
+	d := newPool(cfg, time.Now())
+	if _, leased, ok := d.answer(0, parsedRequest(client(1), dhcpRequest, guestIP)); !ok || !leased.IsValid() {
 		t.Error("a file that can't be written keeps guests from getting addresses")
 	}
 }
@@ -80,12 +80,12 @@ func TestLeaseFileIsForged(t *testing.T) {
 // An address that was somebody's is given to another when no other is left.
 func TestOldLeaseGoesLast(t *testing.T) {
 	cfg, _ := Config{Subnet: netip.MustParsePrefix("10.1.2.0/29")}.complete()
-	d := newDHCP(cfg, time.Now())
+	d := newPool(cfg, time.Now())
 	var got []string
 	for i := range byte(6) {
 		now := time.Duration(i) * 2 * leaseTime
-		if r, ok := d.answer(now, dhcpRequestMessage(client(i), dhcpDiscover, netip.Addr{})); ok {
-			ip := netip.AddrFrom4([4]byte(r.message[dhcpYiaddr:]))
+		if r, _, ok := d.answer(now, parsedRequest(client(i), dhcpDiscover, netip.Addr{})); ok {
+			ip := netip.AddrFrom4([4]byte(r.Data[dhcpYiaddr:]))
 			got = append(got, strings.TrimPrefix(ip.String(), "10.1.2."))
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
-	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // link is an Ethernet card of the userspace stack: packets become frames of the
@@ -34,14 +34,19 @@ var (
 const maxGSO = 60 << 10
 
 // deliver gives a packet to the stack, which copies it.
-func (l *link) deliver(protocol tcpip.NetworkProtocolNumber, packet []byte) {
+func (l *link) deliver(protocol tcpip.NetworkProtocolNumber, b []byte) {
 	d := l.dispatcher.Load()
 	if d == nil {
 		return
 	}
-	p := stack.NewPacketBuffer(stack.PacketBufferOptions{Payload: buffer.MakeWithData(packet)})
+	p := stack.NewPacketBuffer(stack.PacketBufferOptions{Payload: buffer.MakeWithData(b)})
 	(*d).DeliverNetworkPacket(protocol, p)
 	p.DecRef()
+}
+
+// deliverFrame gives the stack the payload of a frame without a VLAN tag.
+func (l *link) deliverFrame(f event.Frame) {
+	l.deliver(tcpip.NetworkProtocolNumber(packet.Type(f.Data)), f.Data[packet.EthernetLen:])
 }
 
 // WritePackets sends what the stack has to send.
@@ -62,16 +67,16 @@ func offload(p *stack.PacketBuffer) (o event.Offload) {
 	if g.Type == stack.GSONone || !g.NeedsCsum {
 		return o
 	}
-	o.Flags = 1
+	o.Flags = packet.NeedsChecksum
 	o.HdrLen = uint16(p.HeaderSize())
 	o.CsumStart = header.EthernetMinimumSize + g.L3HdrLen
 	o.CsumOffset = g.CsumOffset
 	switch {
 	case p.Data().Size() <= int(g.MSS):
 	case g.Type == stack.GSOTCPv4:
-		o.GSOType, o.GSOSize = vswitch.GSOTCPv4, g.MSS
+		o.GSOType, o.GSOSize = packet.GSOTCPv4, g.MSS
 	case g.Type == stack.GSOTCPv6:
-		o.GSOType, o.GSOSize = vswitch.GSOTCPv6, g.MSS
+		o.GSOType, o.GSOSize = packet.GSOTCPv6, g.MSS
 	}
 	return o
 }

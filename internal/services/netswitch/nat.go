@@ -17,6 +17,8 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
+
+	"tandem/internal/services/dhcp"
 )
 
 const (
@@ -34,7 +36,7 @@ func (g *gateway) outward(id stack.TransportEndpointID) (to netip.AddrPort, ok b
 		return to, false
 	case a == g.cfg.HostAlias:
 		a = netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	case g.cfg.Subnet.Contains(a), a.IsLoopback(), a.IsUnspecified(), a.IsMulticast(), a == broadcastAll:
+	case g.cfg.Subnet.Contains(a), a.IsLoopback(), a.IsUnspecified(), a.IsMulticast(), a == dhcp.Everybody:
 		return to, false
 	case a.IsLinkLocalUnicast(): // such as the credentials service of a cloud
 		return to, false
@@ -145,8 +147,7 @@ func (g *gateway) listenForwards() error {
 		g.listeners = append(g.listeners, l)
 	}
 	for i, l := range g.listeners {
-		g.enter()
-		go g.acceptForward(l, g.cfg.Forwards[i].Guest)
+		g.spawn(func() { g.acceptForward(l, g.cfg.Forwards[i].Guest) })
 	}
 	return nil
 }
@@ -159,32 +160,13 @@ func (g *gateway) addrs() (a []net.Addr) {
 }
 
 func (g *gateway) acceptForward(l net.Listener, guest netip.AddrPort) {
-	defer g.wg.Done()
-	for {
-		c, err := l.Accept()
-		if g.ctx.Err() != nil {
-			if err == nil {
-				c.Close()
-			}
-			return
-		}
-		if err != nil {
-			g.cfg.Log.Warn("switch: forward: accept failed; trying again", "on", l.Addr().String(), "err", err)
-			sleep(g.ctx, 100*time.Millisecond)
-			continue
-		}
-		if !take(g.tcp) || !g.enter() {
-			c.Close()
-			continue
-		}
-		go g.forward(c.(stream), guest)
-	}
+	_ = acceptAll(g.ctx, l, g.cfg.Log, func(c net.Conn) bool { // only close ends the listener
+		return g.spawnIn(g.tcp, func() { g.forward(c.(stream), guest) })
+	})
 }
 
 // forward joins a client to a guest's port.
 func (g *gateway) forward(client stream, guest netip.AddrPort) {
-	defer g.wg.Done()
-	defer give(g.tcp)
 	c, err := g.dialGuest(guest)
 	if err != nil {
 		g.cfg.Log.Info("switch: forward: the guest does not answer", "guest", guest.String(), "err", err)

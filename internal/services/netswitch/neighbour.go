@@ -18,6 +18,7 @@ import (
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // Neighbour is the only other machine on a guest's network, whatever its subnet. It connects to the guest, and leads nowhere.
@@ -53,12 +54,9 @@ func (n *Neighbour) Dial(ctx context.Context, from netip.Addr, to netip.AddrPort
 
 // Take takes a frame of the guest, for whichever MAC address: the guest remembers those of its former network.
 func (n *Neighbour) Take(frame []byte) {
-	if len(frame) < header.EthernetMinimumSize {
-		return
-	}
-	if kind, packet := header.Ethernet(frame).Type(), frame[header.EthernetMinimumSize:]; kind == ipv4.ProtocolNumber {
-		n.link.deliver(kind, packet)
-	} else if q, _ := vswitch.ParseARP(frame); kind == arp.ProtocolNumber && q.SeeksNeighbour() { // it claims every address, such as the router's
+	if kind := packet.Type(frame); kind == packet.TypeIPv4 {
+		n.link.deliverFrame(event.Frame{Data: frame})
+	} else if q, _ := vswitch.ParseARP(frame); kind == packet.TypeARP && q.SeeksNeighbour() { // it claims every address, such as the router's
 		n.link.emit(event.Frame{Data: q.Reply(gatewayMAC)})
 	}
 }

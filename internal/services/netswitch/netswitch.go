@@ -115,6 +115,7 @@ import (
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 const (
@@ -122,7 +123,6 @@ const (
 	magic           = "TNSW"
 
 	lengthSize = 4
-	offloadLen = 10
 	maxMessage = 65650
 	maxReason  = 512
 )
@@ -246,25 +246,17 @@ func parseAnswer(b []byte) (a answer, err error) {
 }
 
 func appendFrame(b []byte, f event.Frame) []byte {
-	start, o := len(b), f.Offload
-	b = append(begin(b, messageFrame), o.Flags, o.GSOType)
-	b = le.AppendUint16(b, o.HdrLen)
-	b = le.AppendUint16(b, o.GSOSize)
-	b = le.AppendUint16(b, o.CsumStart)
-	b = le.AppendUint16(b, o.CsumOffset)
+	start := len(b)
+	b = packet.AppendOffload(begin(b, messageFrame), f.Offload)
 	return end(append(b, f.Data...), start)
 }
 
 // parseFrame returns a frame that shares b. A malformed one is not ok.
 func parseFrame(b []byte) (f event.Frame, ok bool) {
-	if len(b) < offloadLen {
+	if len(b) < packet.OffloadLen {
 		return f, false
 	}
-	f.Offload = event.Offload{
-		Flags: b[0], GSOType: b[1], HdrLen: le.Uint16(b[2:]),
-		GSOSize: le.Uint16(b[4:]), CsumStart: le.Uint16(b[6:]), CsumOffset: le.Uint16(b[8:]),
-	}
-	f.Data = b[offloadLen:]
+	f = event.Frame{Offload: packet.ParseOffload(b), Data: b[packet.OffloadLen:]}
 	return f, vswitch.Check(f)
 }
 

@@ -3,17 +3,14 @@
 package netswitch
 
 import (
-	"encoding/binary"
 	"fmt"
 	"net/netip"
 
 	"gvisor.dev/gvisor/pkg/tcpip"
-	"gvisor.dev/gvisor/pkg/tcpip/header"
-	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv6"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
-	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 )
 
 // An outlet's buffers count against the memory limit of a replica, so it has fewer and smaller ones than a switch.
@@ -39,7 +36,7 @@ func (o Outlet) Open(wake func()) (*User, error) {
 		g.close()
 		return nil, err
 	}
-	go u.run(g.injectPacket)
+	go u.run(g.link.deliverFrame)
 	return u, nil
 }
 
@@ -68,13 +65,5 @@ func (g *gateway) setUpOutlet() error {
 }
 
 func protocolOf(ip netip.Addr) tcpip.NetworkProtocolNumber {
-	if ip.Is4() {
-		return ipv4.ProtocolNumber
-	}
-	return ipv6.ProtocolNumber
-}
-
-// injectPacket gives the stack the IP packet in a frame.
-func (g *gateway) injectPacket(f event.Frame) {
-	g.link.deliver(tcpip.NetworkProtocolNumber(binary.BigEndian.Uint16(f.Data[12:])), f.Data[header.EthernetMinimumSize:])
+	return tcpip.NetworkProtocolNumber(packet.TypeOf(ip))
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync"
 	"time"
@@ -93,38 +94,39 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	defer l.Close()
 	slots := make(chan struct{}, maxConnections)
-	for {
-		conn, err := l.Accept()
-		if ctx.Err() != nil {
-			if err == nil {
-				conn.Close()
-			}
-			return nil
-		}
-		if err != nil {
-			if errors.Is(err, net.ErrClosed) {
-				return fmt.Errorf("switch: accept on %v: %w", l.Addr(), err)
-			}
-			// Such as too many open files: others may close theirs.
-			s.cfg.Log.Warn("switch: accept failed; trying again", "err", err)
-			sleep(ctx, 100*time.Millisecond)
-			continue
+	return acceptAll(ctx, l, s.cfg.Log, func(conn net.Conn) bool {
+		if !take(slots) {
+			return false
 		}
 		if s.cfg.TLS != nil {
 			conn = tls.Server(conn, s.cfg.TLS)
 		}
-		select {
-		case slots <- struct{}{}:
-		default:
-			conn.Close()
-			continue
-		}
 		s.wg.Go(func() {
-			defer func() { <-slots }()
+			defer give(slots)
 			defer context.AfterFunc(ctx, func() { conn.Close() })()
 			s.serve(conn)
 		})
+		return true
+	})
+}
+
+// acceptAll passes connections to start until ctx ends or the listener is closed. It closes those for which start reports false.
+func acceptAll(ctx context.Context, l net.Listener, log *slog.Logger, start func(net.Conn) bool) error {
+	for ctx.Err() == nil {
+		switch conn, err := l.Accept(); {
+		case err == nil:
+			if ctx.Err() != nil || !start(conn) {
+				conn.Close()
+			}
+		case ctx.Err() != nil:
+		case errors.Is(err, net.ErrClosed):
+			return fmt.Errorf("switch: accept on %v: %w", l.Addr(), err)
+		default: // such as too many open files: others may close theirs
+			log.Warn("switch: accept failed; trying again", "on", l.Addr().String(), "err", err)
+			sleep(ctx, 100*time.Millisecond)
+		}
 	}
+	return nil
 }
 
 func sleep(ctx context.Context, d time.Duration) {

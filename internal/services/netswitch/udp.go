@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"gvisor.dev/gvisor/pkg/buffer"
-	"gvisor.dev/gvisor/pkg/tcpip/checksum"
-	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
+
+	"tandem/internal/machine/packet"
 )
 
 const (
@@ -75,17 +75,16 @@ func (g *gateway) flowOf(guest netip.AddrPort) *flowUDP {
 	if len(g.udp.ports) >= maxFlowsUDP {
 		g.udp.endOldest()
 	}
-	if !g.enter() {
-		return nil
-	}
 	host, err := net.ListenUDP("udp4", nil)
 	if err != nil {
-		g.wg.Done()
 		return nil
 	}
 	f := &flowUDP{guest: guest, host: host, peers: map[netip.Addr]netip.Addr{}, used: time.Now(), idle: udpAsked}
+	if !g.spawn(func() { g.relayUDP(f) }) {
+		host.Close()
+		return nil
+	}
 	g.udp.ports[guest] = f
-	go g.relayUDP(f)
 	return f
 }
 
@@ -138,7 +137,6 @@ func (f *flowUDP) last() (used time.Time, idle time.Duration) {
 
 // relayUDP brings the answers until there have been no datagrams for a while.
 func (g *gateway) relayUDP(f *flowUDP) {
-	defer g.wg.Done()
 	defer f.host.Close()
 	defer context.AfterFunc(g.ctx, func() { f.host.Close() })()
 	b := make([]byte, math.MaxUint16)
@@ -175,16 +173,8 @@ func (g *gateway) sendUDP(from, to netip.AddrPort, data []byte) {
 		return
 	}
 	defer r.Release()
-	p := stack.NewPacketBuffer(stack.PacketBufferOptions{
-		ReserveHeaderBytes: int(r.MaxHeaderLength()) + header.UDPMinimumSize, Payload: buffer.MakeWithData(data)})
+	message := packet.Datagram{From: from, To: to, Data: data}.Message()
+	p := stack.NewPacketBuffer(stack.PacketBufferOptions{ReserveHeaderBytes: int(r.MaxHeaderLength()), Payload: buffer.MakeWithData(message.Checksummed())})
 	defer p.DecRef()
-	p.TransportProtocolNumber = udp.ProtocolNumber
-	h := header.UDP(p.TransportHeader().Push(header.UDPMinimumSize))
-	h.Encode(&header.UDPFields{SrcPort: from.Port(), DstPort: to.Port(), Length: uint16(p.Size())})
-	sum := h.CalculateChecksum(checksum.Combine(r.PseudoHeaderChecksum(udp.ProtocolNumber, uint16(p.Size())), p.Data().Checksum()))
-	if sum != math.MaxUint16 { // 0 would say that there is none (RFC 768)
-		sum = ^sum
-	}
-	h.SetChecksum(sum)
 	r.WritePacket(stack.NetworkHeaderParams{Protocol: udp.ProtocolNumber, TTL: r.DefaultTTL()}, p)
 }

@@ -16,6 +16,7 @@ import (
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
+	"tandem/internal/services/dhcp"
 )
 
 // What is encoded is read back, and the layout is the documented one, byte by byte.
@@ -150,7 +151,7 @@ func TestDHCP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := newDHCP(cfg, time.Now())
+	d := newPool(cfg, time.Now())
 	now := time.Duration(0)
 	for i, c := range []struct {
 		after   time.Duration
@@ -178,27 +179,27 @@ func TestDHCP(t *testing.T) {
 	} {
 		now += c.after
 		want, _ := netip.ParseAddr(c.want)
-		r, ok := d.answer(now, dhcpRequestMessage(vswitch.MAC{2, 0, 0, 0, 0, c.client}, c.kind, want))
+		r, leased, ok := d.answer(now, parsedRequest(vswitch.MAC{2, 0, 0, 0, 0, c.client}, c.kind, want))
 		if ok != (c.replies != 0) {
 			t.Fatalf("step %d: replied %v", i, ok)
 		}
 		if !ok {
 			continue
 		}
-		reply, err := dhcpv4.FromBytes(r.message)
+		reply, err := dhcpv4.FromBytes(r.Data)
 		if err != nil {
 			t.Fatalf("step %d: %v", i, err)
 		}
 		kind, ip := byte(reply.MessageType()), reply.YourIPAddr
-		if r.leased && !reflect.DeepEqual(reply.Options, dhcpv4.Options{1: {255, 255, 255, 248}, 3: {10, 1, 2, 1}, 6: {10, 1, 2, 1}, 26: {5, 220}, 28: {10, 1, 2, 7},
+		if leased.IsValid() && !reflect.DeepEqual(reply.Options, dhcpv4.Options{1: {255, 255, 255, 248}, 3: {10, 1, 2, 1}, 6: {10, 1, 2, 1}, 26: {5, 220}, 28: {10, 1, 2, 7},
 			51: {0, 0, 14, 16}, 53: {dhcpAck}, 54: {10, 1, 2, 1}}) {
 			t.Errorf("step %d: the lease has the options\n%v", i, reply.Options)
 		}
-		if kind != c.replies || ip.String() != c.ip || r.leased != (kind == dhcpAck && c.ip != "0.0.0.0") {
-			t.Errorf("step %d: kind %d %v leased %v, want %d %s", i, kind, ip, r.leased, c.replies, c.ip)
+		if kind != c.replies || ip.String() != c.ip || leased.IsValid() != (kind == dhcpAck && c.ip != "0.0.0.0") {
+			t.Errorf("step %d: kind %d %v leased %v, want %d %s", i, kind, ip, leased.IsValid(), c.replies, c.ip)
 		}
-		if len(r.message) < 300 || string(r.message[dhcpXID:dhcpXID+4]) != "tndm" {
-			t.Errorf("step %d: malformed reply % x", i, r.message)
+		if len(r.Data) < 300 || string(r.Data[dhcpXID:dhcpXID+4]) != "tndm" {
+			t.Errorf("step %d: malformed reply % x", i, r.Data)
 		}
 	}
 	if len(d.leases) > 8 || len(d.byMAC) > 8 {
@@ -210,7 +211,16 @@ func TestDHCP(t *testing.T) {
 func FuzzDHCP(f *testing.F) {
 	f.Add(dhcpRequestMessage(guestMAC, dhcpRequest, guestIP))
 	cfg, _ := Config{}.complete()
-	f.Fuzz(func(t *testing.T, b []byte) { newDHCP(cfg, time.Now()).answer(0, b) })
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if r, ok := dhcp.Parse(b); ok {
+			newPool(cfg, time.Now()).answer(0, r)
+		}
+	})
+}
+
+func parsedRequest(mac vswitch.MAC, kind byte, want netip.Addr) dhcp.Request {
+	r, _ := dhcp.Parse(dhcpRequestMessage(mac, kind, want))
+	return r
 }
 
 // NAT leads to the host's network and, by the alias, to its loopback: never to

@@ -18,6 +18,7 @@ import (
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
+	"tandem/internal/machine/packet"
 )
 
 // Each server sends each other server one HTTP request, whose endless response streams the frames that are meant for the
@@ -51,13 +52,13 @@ func (e *Entrance) passOn() {
 		if err != nil {
 			return
 		}
-		if p, ok := route.ParsePacket(buffer[min(n, tap.HeaderLen):n]); ok {
+		if p, ok := packet.InFrame(buffer[min(n, tap.HeaderLen):n]); ok {
 			e.dispatch(buffer[:n], p)
 		}
 	}
 }
 
-func (e *Entrance) dispatch(frame []byte, p route.Packet) {
+func (e *Entrance) dispatch(frame []byte, p packet.IP) {
 	all := e.guests.Load()
 	to, forGuest := all.of(p.To)
 	from, _ := all.of(p.From)
@@ -265,7 +266,7 @@ func (e *Entrance) receive(ctx context.Context, peer client.Node) {
 
 // isGuestTraffic reports whether a frame from another server is for a routed guest, or from one.
 func (e *Entrance) isGuestTraffic(frame []byte) bool {
-	p, ok := route.ParsePacket(frame[min(len(frame), tap.HeaderLen):])
+	p, ok := packet.InFrame(frame[min(len(frame), tap.HeaderLen):])
 	if !ok {
 		return false
 	}

@@ -17,6 +17,7 @@ import (
 
 	"tandem/internal/machine/bus"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/packet"
 	"tandem/internal/machine/state"
 	"tandem/internal/machine/virtio"
 )
@@ -237,10 +238,29 @@ func (b backend) gather(c virtio.Chain, n uint64) (f event.Frame, ok bool) {
 	if !b.Queue(tx).Gather(c, 0, p) {
 		return f, false
 	}
-	f = event.Frame{Offload: decode(p), Data: p[h:]}
-	f.Offload.Flags &= flagNeedsCSum // the only one that a driver may set (§5.1.6.2)
+	f = event.Frame{Offload: packet.ParseOffload(p), Data: p[h:]}
+	f.Offload.Flags &= packet.NeedsChecksum // the only one that a driver may set (§5.1.6.2)
 	takes := Offloads{CSum: b.Has(FeatureCSum), TSO4: b.Has(FeatureHostTSO4), TSO6: b.Has(FeatureHostTSO6)}
 	return f, b.link && takes.allow(f)
+}
+
+// allow reports whether the offload asked for with a frame was agreed on and
+// makes sense: the checksum lies within the frame, segments have a size.
+func (o Offloads) allow(f event.Frame) bool {
+	switch f.Offload.GSOType {
+	case packet.GSONone:
+	case packet.GSOTCPv4, packet.GSOTCPv6:
+		agreed := f.Offload.GSOType == packet.GSOTCPv4 && o.TSO4 || f.Offload.GSOType == packet.GSOTCPv6 && o.TSO6
+		if !agreed || f.Offload.GSOSize == 0 || f.Offload.Flags&packet.NeedsChecksum == 0 {
+			return false
+		}
+	default:
+		return false
+	}
+	if f.Offload.Flags&^(packet.NeedsChecksum|packet.DataValid) != 0 || f.Offload.Flags != 0 && !o.CSum {
+		return false
+	}
+	return f.Offload.Flags&packet.NeedsChecksum == 0 || packet.ChecksumFits(f)
 }
 
 // receive delivers a frame at once, or behind those that wait already.
@@ -278,13 +298,16 @@ func (b backend) put(f event.Frame) (done bool) {
 // prepare fits a frame to what the driver agreed to receive.
 func (b backend) prepare(f event.Frame) (event.Frame, bool) {
 	o := b.Offloads()
-	if !o.CSum && f.Offload.GSOType == gsoNone {
-		if f.Offload.Flags&flagNeedsCSum != 0 && !checksum(&f) {
-			return f, false
+	if !o.CSum && f.Offload.GSOType == packet.GSONone {
+		if f.Offload.Flags&packet.NeedsChecksum != 0 {
+			if !packet.ChecksumFits(f) {
+				return f, false
+			}
+			f.Data = packet.Complete(f) // the log still holds the original
 		}
 		f.Offload = event.Offload{}
 	}
-	if b.Has(FeatureMTU) && f.Offload.GSOType == gsoNone && len(f.Data) > int(b.cfg.MTU)+overhead {
+	if b.Has(FeatureMTU) && f.Offload.GSOType == packet.GSONone && len(f.Data) > int(b.cfg.MTU)+overhead {
 		return f, false // §5.1.4.1
 	}
 	return f, o.allow(f)
@@ -325,7 +348,8 @@ func (b backend) fill(chains []virtio.Chain, f event.Frame) {
 		return
 	}
 	data := f.Data
-	q.Scatter(chains[0], 0, encode(b.head[:], f.Offload, uint16(len(chains)))[:off])
+	head := binary.LittleEndian.AppendUint16(packet.AppendOffload(b.head[:0], f.Offload), uint16(len(chains))) // with num_buffers
+	q.Scatter(chains[0], 0, head[:off])
 	for _, c := range chains {
 		n := min(c.Writable.Len()-off, uint64(len(data)))
 		q.Scatter(c, off, data[:n])
