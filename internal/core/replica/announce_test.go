@@ -14,8 +14,8 @@ import (
 
 var guestCard, container = vswitch.MAC{2, 1}, vswitch.MAC{2, 2}
 
-// packet is an IPv4 packet without a payload.
-func packet(from vswitch.MAC, ip [4]byte) []byte {
+// ipFrame is an IPv4 packet without a payload.
+func ipFrame(from vswitch.MAC, ip [4]byte) []byte {
 	b := make([]byte, 34)
 	copy(b[6:], from[:])
 	binary.BigEndian.PutUint16(b[12:], 0x0800)
@@ -48,7 +48,7 @@ func TestAnnounceWhatIsAnswered(t *testing.T) {
 	var a announcer
 	for _, frame := range [][]byte{
 		vswitch.GratuitousARP(guestCard, main), vswitch.GratuitousARP(guestCard, floating),
-		packet(container, inside), packet(guestCard, routed), packet(guestCard, main),
+		ipFrame(container, inside), ipFrame(guestCard, routed), ipFrame(guestCard, main),
 	} {
 		a.learn(sent(frame))
 	}
@@ -78,7 +78,7 @@ func TestAnnounceWhatIsAnswered(t *testing.T) {
 	if !slices.EqualFunc(w.sent, want, slices.Equal) {
 		t.Errorf("announced:\n% x\nwant:\n% x", w.sent, want)
 	}
-	if q.Send(event.Frame{Data: packet(guestCard, main)}); len(w.sent) != 3 || !w.received {
+	if q.Send(event.Frame{Data: ipFrame(guestCard, main)}); len(w.sent) != 3 || !w.received {
 		t.Error("the guest is cut off from its network meanwhile")
 	}
 }
@@ -87,16 +87,16 @@ func TestAnnounceWhatIsAnswered(t *testing.T) {
 func TestAnnounceBounds(t *testing.T) {
 	var a announcer
 	own := [4]byte{10, 0, 0, 2}
-	a.learn(sent(packet(guestCard, own)))
+	a.learn(sent(ipFrame(guestCard, own)))
 	a.learn(sent(vswitch.GratuitousARP(guestCard, own)))
 	for i := range byte(3 * maxAddresses) {
-		a.learn(sent(packet(guestCard, [4]byte{172, 17, 0, i})))
+		a.learn(sent(ipFrame(guestCard, [4]byte{172, 17, 0, i})))
 	}
 	if known := a.of(0).addresses; len(known) != maxAddresses || known[0].ip != own || !known[0].own {
 		t.Errorf("%d are remembered, the first is %v", len(known), known[0])
 	}
 	for i := range 3 * maxStations {
-		a.learn(sent(packet(vswitch.MAC{2, 9, byte(i >> 8), byte(i)}, own)))
+		a.learn(sent(ipFrame(vswitch.MAC{2, 9, byte(i >> 8), byte(i)}, own)))
 	}
 	if s := a.of(0); len(s.stations) != maxStations || len(s.index) != maxStations {
 		t.Errorf("%d stations are remembered, and %d are in the index", len(s.stations), len(s.index))
@@ -117,7 +117,7 @@ func TestAnnounceVLANsAndBridgedMachines(t *testing.T) {
 			f := vswitch.OnVLAN(vswitch.GratuitousARP(holders[who], who.ip), who.vlan)
 			want = append(want, f.Data)
 			a.learn(event.FrameOut{Device: slot, Frame: f})
-			a.learn(event.FrameOut{Device: slot, Frame: vswitch.OnVLAN(packet(holders[who], [4]byte{192, 0, 2, i}), who.vlan)})
+			a.learn(event.FrameOut{Device: slot, Frame: vswitch.OnVLAN(ipFrame(holders[who], [4]byte{192, 0, 2, i}), who.vlan)})
 		}
 		want = append(want, vswitch.OnVLAN(vswitch.Announce(guestCard), gateway.vlan).Data)
 		a.learn(event.FrameOut{Device: slot + 1, Frame: event.Frame{Data: vswitch.GratuitousARP(container, [4]byte{172, 16, 0, i})}})
@@ -140,7 +140,7 @@ func TestAnnounceVLANsAndBridgedMachines(t *testing.T) {
 	if !slices.EqualFunc(w.sent, want, slices.Equal) {
 		t.Errorf("announced:\n% x\nwant:\n% x", w.sent, want)
 	}
-	f := sent(packet(guestCard, [4]byte{10, 0, 0, 2}))
+	f := sent(ipFrame(guestCard, [4]byte{10, 0, 0, 2}))
 	if n := testing.AllocsPerRun(100, func() { a.learn(f) }); n != 0 {
 		t.Errorf("%v allocations for each frame", n)
 	}
