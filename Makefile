@@ -36,7 +36,7 @@ demo: build ## boot a fault-tolerant pair, kill the primary, lose nothing
 picture: build ## docs/start/demo.svg: the demo's output, as it came
 	$(BIN) demo $(DEMO) | $(GO) run ./internal/cli/demo/picture '$$ tandem demo' >$(BIN).svg && mv $(BIN).svg docs/start/demo.svg
 
-reference: ## rewrite the tables of the manual and the API's schemas, which are made from the code
+reference: ## rewrite the tables of the manual and the API's OpenAPI document, which are made from the code
 	TANDEM_UPDATE=1 $(GO) test -count=1 -run '^TestReference' $(addprefix ./internal/cluster/,api condition vmspec node/records node/metrics)
 
 examples: tools hooked ## rewrite the output of the manual's examples from a real cluster, and take the dashboard's pictures; as root

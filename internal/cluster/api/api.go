@@ -39,7 +39,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"sync"
 	"time"
 
 	"tandem/client"
@@ -51,6 +50,7 @@ const bodyTime = 30 * time.Second
 // Route is one thing that can be asked for. Do answers with JSON; Serve answers itself.
 type Route struct {
 	Pattern string      // of http.ServeMux
+	Summary string      // for the OpenAPI document
 	Role    client.Role // that is needed
 	Command string      // of tandem, as which the audit trail shows the request; see also audit.Variants
 	Do      Handler
@@ -76,15 +76,12 @@ type Server struct {
 	find   func(id string) (client.Token, bool)
 	unread func() bool // find knows no tokens yet; may be nil
 	note   func(client.AuditEntry)
-
-	document func() []byte
 }
 
 // New returns a Server of routes, and of pages for all that is no route. Find looks up a
 // token; note gets the entries of the audit trail.
 func New(routes []Route, pages http.Handler, find func(id string) (client.Token, bool), note func(client.AuditEntry)) *Server {
-	s := &Server{mux: http.NewServeMux(), guard: http.NewCrossOriginProtection(), find: find, note: note,
-		document: sync.OnceValue(func() []byte { return Document(routes) })}
+	s := &Server{mux: http.NewServeMux(), guard: http.NewCrossOriginProtection(), find: find, note: note}
 	s.routes = append(s.ownRoutes(), routes...)
 	for _, r := range s.routes {
 		if r.Destroys {
@@ -103,10 +100,10 @@ func New(routes []Route, pages http.Handler, find func(id string) (client.Token,
 
 func (s *Server) ownRoutes() []Route {
 	return []Route{
-		{Pattern: "GET /v1/openapi.yaml", Serve: s.getDocument},
-		{Pattern: "GET /v1/session", Role: client.View, Do: getSession, Scoped: &ScopeRule{}},
-		{Pattern: "POST /v1/session", Serve: s.postSession},
-		{Pattern: "DELETE /v1/session", Serve: deleteSession},
+		{Pattern: "GET /v1/openapi.yaml", Summary: "This document", Serve: getDocument},
+		{Pattern: "GET /v1/session", Summary: "Show the caller's identity and role", Role: client.View, Do: getSession, Scoped: &ScopeRule{}},
+		{Pattern: "POST /v1/session", Summary: "Log a browser in", Serve: s.postSession},
+		{Pattern: "DELETE /v1/session", Summary: "Log a browser out", Serve: deleteSession},
 	}
 }
 

@@ -11,10 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"go.yaml.in/yaml/v4"
-
 	"tandem/client"
-	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
@@ -97,17 +94,9 @@ func (d *storeBed) records() *registry.Snapshot {
 
 // changingRoutes lists the routes of the API that do more than read.
 func changingRoutes(t *testing.T) (list []string) {
-	var document struct {
-		Paths map[string]map[string]yaml.Node
-	}
-	if err := yaml.Unmarshal(api.Document(unstarted(t).routes()), &document); err != nil {
-		t.Fatal(err)
-	}
-	for path, methods := range document.Paths {
-		for method := range methods {
-			if method != "get" && method != "parameters" {
-				list = append(list, strings.ToUpper(method)+" "+path)
-			}
+	for _, r := range unstarted(t).apiServer().Routes() {
+		if !strings.HasPrefix(r.Pattern, "GET ") {
+			list = append(list, r.Pattern)
 		}
 	}
 	return list

@@ -40,7 +40,7 @@ func readDocument(t *testing.T) (d document) {
 	var raw struct {
 		Paths map[string]map[string]yaml.Node
 	}
-	if err := yaml.Unmarshal(api.Document(unstarted(t).routes()), &raw); err != nil {
+	if err := yaml.Unmarshal(api.Document(), &raw); err != nil {
 		t.Fatal(err)
 	}
 	for _, item := range raw.Paths {

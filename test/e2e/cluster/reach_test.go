@@ -22,8 +22,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node"
-	"tandem/internal/cluster/node/local"
 	"tandem/internal/host/isolated"
 	"tandem/test/lab"
 )
@@ -143,7 +141,7 @@ func reachRows(l *lab.Lab, archiveKey string) map[string]func(party) results {
 // apiRoutes returns the routes by role. A test of package node holds the document and the routes equal.
 func apiRoutes(l *lab.Lab) map[string][]string {
 	var document struct{ Paths map[string]map[string]any }
-	l.Must(yaml.Unmarshal(api.Document(lab.Must(node.New(local.Options{State: l.T.TempDir(), Run: l.T.TempDir()})).Routes()), &document))
+	l.Must(yaml.Unmarshal(api.Document(), &document))
 	routes := map[string][]string{}
 	for path, methods := range document.Paths {
 		for method, route := range methods {
