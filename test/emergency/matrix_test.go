@@ -27,7 +27,6 @@ var mishaps = map[string]string{
 }
 
 var plan = matrix.Plan{Mishaps: matrix.Names(mishaps), Gaps: []matrix.Gap{
-	matrix.NoDevices,
 	{Mishaps: []string{"cut", "absence", "maintenance"}, Shapes: []registry.Shape{registry.Single}, Why: "they need a second server"},
 }}
 

@@ -192,7 +192,7 @@ func (w *world) disks(host string) site.DiskDir {
 
 // copies returns the last write of a server's copy of the disk, and those of the copies that it has set aside.
 func (w *world) copies(host string) (live, aside []uint64) {
-	if w.setup.Disk == volume.KindStore {
+	if w.setup.Disk != volume.KindReplicated {
 		content, err := os.ReadFile(w.ExportFile(vmName))
 		w.must(err)
 		return []uint64{binary.BigEndian.Uint64(content)}, nil

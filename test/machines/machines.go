@@ -2,8 +2,8 @@
 
 // Package machines runs real daemons on simulated machines, inside a bubble of package synctest.
 //
-// The stand-ins are the network (network.go), the replicas (replica.go), the drives, which are directories in memory, and
-// etcd (package etcdtest). Stores and switches are real (shared.go). A World supplies the guests and their LAN. One lock guards it and all machines, and the test
+// The stand-ins are the network (network.go), the replicas (replica.go), the drives, which are directories in memory, the reservations of
+// shared devices (target.go), and etcd (package etcdtest). Stores and switches are real (shared.go). A World supplies the guests and their LAN. One lock guards it and all machines, and the test
 // holds that lock unless it is in Cluster.Meanwhile.
 //
 // Go's scheduler orders what happens at the same instant, so two runs of one scenario can differ in small ways.

@@ -123,6 +123,8 @@ func (c *Cluster) disk(vm string, kind volume.Kind) client.Disk {
 		return vmspec.Replicated
 	case volume.KindStore:
 		return client.Disk(c.newExport(vm))
+	case volume.KindDevice:
+		return client.Disk(c.newDevice(vm))
 	}
 	c.check(fmt.Errorf("there is no stand-in for a disk of the kind %s", kind))
 	return ""

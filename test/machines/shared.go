@@ -71,7 +71,7 @@ func (c *Cluster) serve(address *string, serve func(context.Context, net.Listene
 	return *address
 }
 
-// ExportFile returns the file in which a store keeps a VM's disk.
+// ExportFile returns the file in which a store or a shared device keeps a VM's disk.
 func (c *Cluster) ExportFile(vm string) string { return filepath.Join(c.dir, "store", vm+".raw") }
 
 // newExport returns the address of an empty disk in a new store.
@@ -141,6 +141,9 @@ func (r *Replica) makeSite() {
 }
 
 func (r *Replica) withSite(f func(*sharedDevices)) {
+	if t := targetAt(r.disk()); t != nil {
+		t.caller = r.Machine
+	}
 	if r.shared.site != nil {
 		r.Machine.cluster.outside.do(func() { f(&r.shared) })
 	}
@@ -181,6 +184,9 @@ func (r *Replica) closeShared() {
 
 // storeShared writes through the store, which would take a change of its file for damage. A copy that is fenced out writes nothing.
 func (r *Replica) storeShared() {
+	if r.isShutOut() {
+		return
+	}
 	sector := make([]byte, 512)
 	binary.BigEndian.PutUint64(sector, r.Guest.Writes)
 	r.withSite(func(s *sharedDevices) { s.do(event.DiskRequest{Op: event.DiskWrite, Length: 512, Data: sector}) })
@@ -207,7 +213,7 @@ func (r *Replica) isFencedOut() (fenced bool) {
 			if done, answered := s.do(event.DiskRequest{Op: event.DiskRead, Length: 512}); answered {
 				stored = binary.BigEndian.Uint64(done.Data)
 			}
-			fenced = d.Fenced()
+			fenced = d.Fenced() || r.isShutOut()
 		}
 		if n := s.devices.Networks[cardSlot]; n != nil {
 			fenced = fenced || n.Fenced()

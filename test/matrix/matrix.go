@@ -90,9 +90,6 @@ var refused = []Gap{
 	{Shapes: []registry.Shape{registry.Pair, registry.FencedPair, registry.Witnessed}, Backups: []int{2}, Why: "each backup needs a server of its own"},
 }
 
-// NoDevices is the gap of the simulations that open their shared disks for real.
-var NoDevices = Gap{Disks: []volume.Kind{volume.KindDevice}, Why: "persistent reservations need a SCSI target, which only the trial shared-disk has"}
-
 // Plan is what one simulation runs.
 type Plan struct {
 	Mishaps []string

@@ -19,13 +19,14 @@ import (
 const VLAN = 20
 
 var (
-	usualAddress = machines.FirstAddress
-	otherAddress = netip.MustParseAddr("192.0.2.51")
-	linkLocal    = netip.MustParseAddr("fe80::50")
-	theClient    = registry.Station{MAC: "02:00:00:00:00:64", IP: netip.MustParseAddr("192.0.2.100")}
-	theRouter    = netip.MustParseAddr("192.0.2.1")
-	routerMAC    = "02:00:00:00:00:01"
-	theDuplicate = registry.Station{MAC: "02:00:00:00:09:99", IP: usualAddress}
+	usualAddress   = machines.FirstAddress
+	otherAddress   = netip.MustParseAddr("192.0.2.51")
+	privateAddress = netip.MustParseAddr("10.237.0.50")
+	linkLocal      = netip.MustParseAddr("fe80::50")
+	theClient      = registry.Station{MAC: "02:00:00:00:00:64", IP: netip.MustParseAddr("192.0.2.100")}
+	theRouter      = netip.MustParseAddr("192.0.2.1")
+	routerMAC      = "02:00:00:00:00:01"
+	theDuplicate   = registry.Station{MAC: "02:00:00:00:09:99", IP: usualAddress}
 )
 
 // guest is the VM's operating system since its start.
@@ -50,7 +51,7 @@ func (s *simulation) guestIsOnline() bool {
 func isNewSecond() bool { return time.Now().Nanosecond() == 0 }
 
 func (s *simulation) isServed() bool {
-	return s.guestIsOnline() && s.guest.ip == usualAddress && s.lan.serves(s.primary)
+	return s.guestIsOnline() && s.guest.ip == s.site.address() && s.lan.serves(s.primary)
 }
 
 // guestTag is the tag that the guest gives its frames.
@@ -72,10 +73,10 @@ func (s *simulation) runGuest() {
 		case s.lan.moved:
 			g.ip = otherAddress
 		default:
-			g.ip = usualAddress
+			g.ip = s.site.address()
 		}
 		a := control.CardAddress{VLAN: s.guestTag(), IP: g.ip}
-		if speaks := s.lan.dhcp || !s.lan.ports[s.primary].in; g.ip.IsValid() && speaks && !slices.Contains(g.used, a) {
+		if speaks := s.lan.dhcp || s.lan.private || !s.lan.ports[s.primary].in; g.ip.IsValid() && speaks && !slices.Contains(g.used, a) {
 			g.used = append(slices.DeleteFunc(g.used, func(a control.CardAddress) bool { return a.IP == linkLocal }), a)
 		}
 		if len(g.used) == 0 {
@@ -87,7 +88,7 @@ func (s *simulation) runGuest() {
 		s.table = g.ip
 	}
 	for i := range min(2, len(s.Machines)) {
-		hearsClient := s.isUp(i) && !s.lan.ports[i].in
+		hearsClient := !s.lan.private && s.isUp(i) && !s.lan.ports[i].in
 		if !g.found && isNewSecond() && hearsClient {
 			s.overhear(i, theClient, true)
 		}
@@ -126,6 +127,9 @@ func (s *simulation) Ask(m *machines.Machine, q probe.Question) (o probe.Outcome
 	}
 	outside := s.guestIsOnline() && l.ports[s.primary].passesGuest()
 	reached := s.guestIsOnline() && i == s.primary || outside && here.passes() && !here.toGuest
+	if l.private { // the tunnel takes the cluster's network, and needs both daemons
+		reached = s.guestIsOnline() && (i == s.primary || s.isUp(i) && s.isUp(s.primary))
+	}
 	for _, to := range q.Stations {
 		own, answers := to.IP.IsValid() && to.IP == s.guest.ip, false
 		neighbour := to == theClient && !l.deaf && here.passes()

@@ -15,6 +15,7 @@ type lan struct {
 	ports                  [3]port // of the machines
 	dhcp, port, deaf       bool    // as in Site
 	told, proxy, evpn      bool
+	private                bool // the guest is behind no port
 	firewall               bool
 	hungService, hungGuest bool
 	deadService            bool
@@ -41,9 +42,9 @@ type port struct {
 
 // lanOf returns the LAN of a site with some faults.
 func lanOf(s Site, faults []Action) lan {
-	l := lan{tag: s.Tag, dhcp: s.DHCP, port: s.Port, deaf: s.Deaf, told: s.Told, proxy: s.ProxyARP, evpn: s.EVPN}
+	l := lan{tag: s.Tag, dhcp: s.DHCP, port: s.Port, deaf: s.Deaf, told: s.Told, proxy: s.ProxyARP, evpn: s.EVPN, private: s.isPrivate()}
 	switch {
-	case s.Tag == Untagged && !s.TwoNetworks, s.isRouted():
+	case s.Tag == Untagged && !s.TwoNetworks, s.isRouted(), s.isPrivate():
 		l.route = direct
 	case s.Witness == Routed && s.Port && !s.Firewall:
 		l.route = throughRouter
@@ -82,7 +83,7 @@ func (p port) passesGuest() bool { return p.passes() && !p.fromGuest && !p.toGue
 // serves reports whether the client would be served by a guest that has booted on a host.
 func (l lan) serves(host int) bool {
 	works := !l.serviceFails() && !l.deadNetwork
-	reached := l.ports[host].passesGuest() && !l.ports[host].large
+	reached := l.private || l.ports[host].passesGuest() && !l.ports[host].large
 	hasAddress := !l.deadDHCP && !l.moved && !l.duplicated
 	return works && reached && hasAddress
 }

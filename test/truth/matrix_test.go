@@ -24,9 +24,7 @@ var mishaps = map[string]string{
 }
 
 var plan = matrix.Plan{Mishaps: matrix.Names(mishaps), Gaps: []matrix.Gap{
-	matrix.NoDevices,
 	{Cards: []nic.Kind{nic.KindNone}, Why: "it has no client whose experience the status could be compared with"},
-	{Cards: []nic.Kind{nic.KindPrivate}, Why: "the model's client is on the LAN, from which nobody reaches a private guest"},
 	{Shapes: []registry.Shape{registry.Single, registry.Several}, Why: "the model of the LAN has the ports of exactly two servers"},
 	{Mishaps: []string{"port"}, Cards: []nic.Kind{nic.KindSwitch}, Why: "its frames travel inside TCP, and pass no port of the model's LAN"},
 }}

@@ -49,11 +49,14 @@ func (s *simulation) configure(spec *client.Spec) {
 	if s.site.Tag == ByCard {
 		spec.Network += fmt.Sprint(",vlan=", VLAN)
 	}
+	if s.site.isPrivate() {
+		spec.Network += fmt.Sprint(",", privateAddress)
+	}
 	if s.site.Port {
 		spec.Service = 6379
 	}
 	if s.site.Told { // as the manual advises
-		spec.ServiceAddress, spec.CheckCommands = usualAddress.String(), []string{"redis-cli ping"}
+		spec.ServiceAddress, spec.CheckCommands = s.site.address().String(), []string{"redis-cli ping"}
 		if s.lan.route == direct && !s.lan.firewall {
 			spec.Checks, spec.CheckCommands = []string{`tcp:6379,send=PING\r\n,expect=PONG`}, nil
 		}

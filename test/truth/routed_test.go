@@ -41,6 +41,21 @@ func TestRoutedFaults(t *testing.T) {
 	}
 }
 
+// A private guest has the same status as others, and no fault of its server's port on the LAN moves it.
+func TestPrivateFaults(t *testing.T) {
+	for text, want := range map[string]string{
+		": start; failover; return":      "b served yes yes",
+		": start; freeze":                "a unserved no unknown down",
+		"two-networks: start; loss-in@a": "a served yes yes",
+	} {
+		t.Run(text, func(t *testing.T) {
+			if states := simulate(t, "card=private "+text, nil).States; states[len(states)-1].Summary() != want {
+				t.Errorf("it ends with %q, want %q", states[len(states)-1].Summary(), want)
+			}
+		})
+	}
+}
+
 // No packets come for a guest that hangs, but that must not keep it from being reset.
 func TestRoutedGuestIsReset(t *testing.T) {
 	if r := simulate(t, "card=routed automatic told: start; freeze", nil); r.Resets != 1 {

@@ -184,7 +184,7 @@ func (s *simulation) checkRules() {
 		excuse := cmp.Or(when(s.filtered[other], UntriedFilter), when(!s.hadAddress && s.info.GuestAnswers.Doubt == client.DoubtAddress, UnknownAddress))
 		s.require(s.isAtItsBest() && !st.ToldDown, "all is well, and the status does not say so", excuse)
 	}
-	if firstStep := len(s.States) == 0; firstStep && s.guest.ip == usualAddress && s.guest.used[0].IP == usualAddress {
+	if firstStep := len(s.States) == 0; firstStep && s.guest.ip == s.site.address() && s.guest.used[0].IP == s.site.address() {
 		s.hadAddress = true
 	}
 }

@@ -13,6 +13,7 @@ package truth
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -45,6 +46,17 @@ type Site struct {
 var usual = matrix.Setup{Card: nic.KindBridge, Disk: volume.KindReplicated, Shape: registry.Witnessed, Backups: 1}
 
 func (s Site) isRouted() bool { return s.Card == nic.KindRouted }
+
+// isPrivate reports whether the guest is on no LAN. Its client is then another guest, on whichever server has the primary.
+func (s Site) isPrivate() bool { return s.Card == nic.KindPrivate }
+
+// address is where the client expects the guest.
+func (s Site) address() netip.Addr {
+	if s.isPrivate() {
+		return privateAddress
+	}
+	return usualAddress
+}
 
 // Place is where the witness is.
 type Place string

@@ -62,6 +62,8 @@ var mishaps = map[string]func(matrix.Setup) string{
 func afterLoneWrites(s matrix.Setup, heard bool) string {
 	const fails = "off a; 20s; repair b; connect a; "
 	switch {
+	case s.Disk == volume.KindDevice && !heard: // only the takeover finds out that the device has a later epoch
+		return fmt.Sprintf("%sconfirm a; forecast %s; 40s; serving b b", fails, client.FateContinues)
 	case s.Disk != volume.KindReplicated:
 		return fmt.Sprintf("%sconfirm a; forecast %s; 40s; serving b b", fails, client.FateRestarts)
 	case heard:
@@ -71,7 +73,6 @@ func afterLoneWrites(s matrix.Setup, heard bool) string {
 }
 
 var plan = matrix.Plan{Mishaps: matrix.Names(mishaps), Gaps: []matrix.Gap{
-	matrix.NoDevices,
 	{Shapes: []registry.Shape{registry.Single, registry.Several}, Why: "only two servers have a tie-breaker"},
 	{Mishaps: []string{outlived, restarted, filtered, unheard, falseOff}, Backups: []int{0}, Why: "no backup could fall behind or take over"},
 	{Mishaps: []string{falseOff}, Shapes: []registry.Shape{registry.Pair, registry.Witnessed}, Why: "they have no fence devices"},

@@ -93,7 +93,9 @@ func openFile(path string, o Options) (*File, error) {
 		return nil, err
 	}
 	device := st.Mode()&(os.ModeDevice|os.ModeCharDevice) == os.ModeDevice
-	if !device && o.Shared {
+	if o.Shared && SimulatedTarget != nil {
+		o.Direct = false // a file system in memory may lack that
+	} else if !device && o.Shared {
 		return nil, errors.New("it is not a block device; a file that two hosts share must be served by tandem store, because nothing else can fence an old primary from it")
 	}
 	if !device && !st.Mode().IsRegular() {

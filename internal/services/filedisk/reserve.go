@@ -64,20 +64,33 @@ func (k Key) older(try func(old Key) (bool, error)) (ok bool, err error) {
 	return ok, err
 }
 
+// Target has the commands for persistent reservations (SPC-4 §5.13), as one host gives them to one device. Each reports false for a conflict.
+type Target interface {
+	Register(old, key Key) (ok bool, err error) // key 0 removes the registration
+	Reserve(key Key) (ok bool, err error)
+	Preempt(own, victim Key) (ok bool, err error)
+}
+
+// SimulatedTarget lets a regular file stand for a shared device. Only simulations set it.
+var SimulatedTarget func(path string) Target
+
 // reservation is what a key does with its device.
 type reservation struct {
-	f   *os.File
+	Target
 	key Key
 }
 
 // reserve shuts all hosts of older epochs out. When it returns, nothing that they began
 // is in progress.
 func reserve(f *os.File, k Key) error {
-	r := reservation{f, k}
+	r := reservation{ioctls{f}, k}
+	if SimulatedTarget != nil {
+		r.Target = SimulatedTarget(f.Name())
+	}
 	ok, err := r.register()
 	if ok {
 		if ok, err = r.hold(); !ok {
-			r.replace(k, 0)
+			r.Register(k, 0)
 		}
 	}
 	switch {
@@ -109,22 +122,22 @@ func (d *Disk) Reserve(k Key) error {
 // from a try that failed.
 func (r reservation) register() (ok bool, err error) {
 	for _, old := range []Key{0, r.key} {
-		if ok, err = r.replace(old, r.key); ok || err != nil {
+		if ok, err = r.Register(old, r.key); ok || err != nil {
 			return ok, err
 		}
 	}
-	return r.key.older(func(old Key) (bool, error) { return r.replace(old, r.key) })
+	return r.key.older(func(old Key) (bool, error) { return r.Register(old, r.key) })
 }
 
 // hold reserves the device, if need be in place of an older epoch. Preempting a key that
 // is registered, and doesn't hold the reservation, succeeds too.
 func (r reservation) hold() (ok bool, err error) {
-	if ok, err = r.reserve(); ok || err != nil {
+	if ok, err = r.Reserve(r.key); ok || err != nil {
 		return ok, err
 	}
 	return r.key.older(func(old Key) (ok bool, err error) {
-		if ok, err = r.preempt(old); ok && err == nil {
-			ok, err = r.reserve()
+		if ok, err = r.Preempt(r.key, old); ok && err == nil {
+			ok, err = r.Reserve(r.key)
 		}
 		return ok, err
 	})
@@ -159,16 +172,19 @@ const (
 // ReserveIoctls are the calls by which a device is reserved, for who filters them.
 func ReserveIoctls() []uint32 { return []uint32{prRegister, prReserve, prPreemptAbort} }
 
-func (r reservation) replace(old, key Key) (ok bool, err error) {
-	return prCall(r.f, prRegister, &prRegistration{old: old, new: key})
+// ioctls is the Target of a real device.
+type ioctls struct{ f *os.File }
+
+func (d ioctls) Register(old, key Key) (ok bool, err error) {
+	return prCall(d.f, prRegister, &prRegistration{old: old, new: key})
 }
 
-func (r reservation) reserve() (ok bool, err error) {
-	return prCall(r.f, prReserve, &prReservation{key: r.key, kind: writeExclusiveRegistrants})
+func (d ioctls) Reserve(key Key) (ok bool, err error) {
+	return prCall(d.f, prReserve, &prReservation{key: key, kind: writeExclusiveRegistrants})
 }
 
-func (r reservation) preempt(victim Key) (ok bool, err error) {
-	return prCall(r.f, prPreemptAbort, &prPreempt{own: r.key, victim: victim, kind: writeExclusiveRegistrants})
+func (d ioctls) Preempt(own, victim Key) (ok bool, err error) {
+	return prCall(d.f, prPreemptAbort, &prPreempt{own: own, victim: victim, kind: writeExclusiveRegistrants})
 }
 
 // prStatus is the kernel's enum pr_status.

@@ -26,7 +26,7 @@ const (
 )
 
 var realPlan = matrix.Plan{Mishaps: []string{powerLoss, outlived}, Gaps: []matrix.Gap{
-	matrix.NoDevices,
+	{Disks: []volume.Kind{volume.KindDevice}, Why: "persistent reservations need a SCSI target, which only the trial shared-disk has"},
 	{Cards: []nic.Kind{nic.KindNone}, Why: "no client could check its writes"},
 	{Cards: []nic.Kind{nic.KindPrivate}, Why: "its clients are other guests, and TestPrivateCard in test/e2e/routed has one"},
 	{Mishaps: []string{outlived}, Backups: []int{0}, Why: "it has no backup"},
