@@ -4,7 +4,7 @@ package client
 
 import "time"
 
-// VMPast is what a VM's events amount to. All lists have the oldest first.
+// VMPast is what a VM's events and its record of outages amount to. All lists have the oldest first.
 type VMPast struct {
 	Primaries []Tenure   `json:"primaries"`
 	Protected []Period   `json:"protected"`
@@ -45,7 +45,7 @@ const (
 	IncidentTest       IncidentKind = "test-failover"
 	IncidentMove       IncidentKind = "move"
 	IncidentBackupLost IncidentKind = "backup-lost"
-	IncidentOutage     IncidentKind = "outage" // of a host, a store or another component
+	IncidentOutage     IncidentKind = "outage" // of the VM in a VMPast; of a host, a store or another component in the cluster's Incidents
 	IncidentRestart    IncidentKind = "restart"
 	IncidentReboot     IncidentKind = "reboot"
 	IncidentReset      IncidentKind = "reset"

@@ -1348,7 +1348,7 @@
         "error": {"type":"string"}
     VMPast:
       type: object
-      description: "VMPast is what a VM's events amount to."
+      description: "VMPast is what a VM's events and its record of outages amount to."
       required: ["primaries","protected","incidents"]
       properties:
         "primaries": {"items":{"$ref":"#/components/schemas/Tenure"},"type":"array"}

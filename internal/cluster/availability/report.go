@@ -85,6 +85,39 @@ func (r Record) Report(vm string, from, to time.Time, present bool) client.Avail
 	return a
 }
 
+// Protected returns the periods up to the present in which the VM served and was protected.
+func (r Record) Protected(present time.Time) []client.Period {
+	var protected Timeline
+	for _, s := range r.Spans.Within(0, MillisOf(present)) {
+		if s.sum().Protected == s.To-s.From {
+			protected = protected.then(Span{From: s.From, To: s.To, State: client.StateServed})
+		}
+	}
+	list := []client.Period{}
+	for _, s := range protected {
+		list = append(list, periodUntil(s.From.In(time.UTC), s.To.In(time.UTC), present))
+	}
+	return list
+}
+
+// Incidents returns the outages up to the present in which the VM was down. They are those of its Report.
+func (r Record) Incidents(present time.Time) (list []client.Incident) {
+	for _, o := range r.Spans.outages(r.Begins, MillisOf(present), time.UTC) {
+		if o.State == client.StateDown {
+			list = append(list, client.Incident{Time: o.From, Ended: periodUntil(o.From, o.To, present).To, Kind: client.IncidentOutage, Text: joinCauses(o.Causes, explainCause, ", then ")})
+		}
+	}
+	return list
+}
+
+// periodUntil leaves a period open if it reaches the present.
+func periodUntil(from, to, present time.Time) client.Period {
+	if MillisOf(to) == MillisOf(present) {
+		return client.Period{From: from}
+	}
+	return client.Period{From: from, To: to}
+}
+
 // outages lists the stretches of a period that were down or unobserved.
 func (t Timeline) outages(from, to Millis, zone *time.Location) []client.Outage {
 	list, done := []client.Outage{}, from

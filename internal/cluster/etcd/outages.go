@@ -17,10 +17,10 @@ const outagesKey = root + "outages"
 // eventsPerTransaction stays below etcd's default limit of 128 operations.
 const eventsPerTransaction = 100
 
-// Outages reads the cluster's log of outages. A damaged record is read as an empty one, so that
+// ComponentLog reads the log of the components' outages. A damaged record is read as an empty one, so that
 // the next write replaces it: the events that it produced are stored separately.
-func (c *Client) Outages(ctx context.Context) (registry.OutageLog, error) {
-	log, revision, err := readRecord[registry.OutageLog](ctx, c, outagesKey)
+func (c *Client) ComponentLog(ctx context.Context) (registry.ComponentLog, error) {
+	log, revision, err := readRecord[registry.ComponentLog](ctx, c, outagesKey)
 	log.Revision = revision
 	return log, err
 }
@@ -39,10 +39,10 @@ func readRecord[T any](ctx context.Context, c *Client, key string) (record T, re
 	return record, kv.GetModRevision(), nil
 }
 
-// SaveOutages replaces the log of outages and, in the same transaction, moves its first unsent
-// events to the event lists. It returns ErrChanged if another host has written the log since it
+// SaveComponentLog replaces the log of outages and, in the same transaction, moves its first unsent
+// events to the cluster's events. It returns ErrChanged if another host has written the log since it
 // was read.
-func (c *Client) SaveOutages(ctx context.Context, log registry.OutageLog) error {
+func (c *Client) SaveComponentLog(ctx context.Context, log registry.ComponentLog) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	count := min(len(log.Unsent), eventsPerTransaction)
@@ -53,13 +53,13 @@ func (c *Client) SaveOutages(ctx context.Context, log registry.OutageLog) error 
 		return err
 	}
 	ops := []clientv3.Op{put}
-	keys, vms := map[string]bool{}, map[string]bool{}
+	keys := map[string]bool{}
 	for _, e := range events {
-		key := fmt.Sprintf("%s%020d-%s-%s", eventsKey(e.VM), e.Time.UnixNano(), e.Kind, e.Subject)
+		key := fmt.Sprintf("%s%020d-%s-%s", eventsKey(""), e.Time.UnixNano(), e.Kind, e.Subject)
 		if !keys[key] { // etcd refuses a transaction that writes a key twice
-			ops = append(ops, clientv3.OpPut(key, encode(e.Event)))
+			ops = append(ops, clientv3.OpPut(key, encode(e)))
 		}
-		keys[key], vms[e.VM] = true, true
+		keys[key] = true
 	}
 	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), unchanged(outagesKey, log.Revision)}, ops, nil)
 	if err != nil {
@@ -68,20 +68,15 @@ func (c *Client) SaveOutages(ctx context.Context, log registry.OutageLog) error 
 	if !resp.Succeeded {
 		return ErrChanged
 	}
-	for vm := range vms {
-		if err := c.trimEvents(ctx, vm); err != nil {
-			return fmt.Errorf("etcd: drop old events: %w", err)
-		}
-	}
-	return nil
+	return c.trimEvents(ctx)
 }
 
-// trimEvents deletes all but the newest KeptEvents events of a VM.
-func (c *Client) trimEvents(ctx context.Context, vm string) error {
-	resp, err := c.c.Get(ctx, eventsKey(vm), clientv3.WithPrefix(), clientv3.WithKeysOnly())
+// trimEvents deletes all but the newest KeptEvents events of the cluster.
+func (c *Client) trimEvents(ctx context.Context) error {
+	resp, err := c.c.Get(ctx, eventsKey(""), clientv3.WithPrefix(), clientv3.WithKeysOnly())
 	if err != nil || len(resp.Kvs) <= KeptEvents {
 		return err
 	}
-	_, err = c.c.Delete(ctx, eventsKey(vm), clientv3.WithRange(string(resp.Kvs[len(resp.Kvs)-KeptEvents].Key)))
+	_, err = c.c.Delete(ctx, eventsKey(""), clientv3.WithRange(string(resp.Kvs[len(resp.Kvs)-KeptEvents].Key)))
 	return err
 }

@@ -23,7 +23,7 @@ func (p Plans) OutageItem(c client.Component, since time.Time) notify.Item {
 }
 
 // PastOutageItem describes an outage of which only the record is left.
-func (p Plans) PastOutageItem(o registry.Outage) notify.Item {
+func (p Plans) PastOutageItem(o registry.ComponentOutage) notify.Item {
 	item := notify.ItemOf(notify.Outage, o.Subject, o.Subject+" was down", o.From)
 	item.Excuse, item.Repeats = p.machines[o.Subject], client.KindOf(o.Subject) == client.KindService
 	return item

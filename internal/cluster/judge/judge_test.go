@@ -129,9 +129,9 @@ func TestSinglePoints(t *testing.T) {
 }
 
 // takeEvents empties the log's queue, and describes the events that were in it.
-func takeEvents(log *registry.OutageLog) (list []string) {
+func takeEvents(log *registry.ComponentLog) (list []string) {
 	for _, e := range log.Unsent {
-		list = append(list, strings.TrimSpace(fmt.Sprintf("%s %s %s @%.0f", e.VM, e.Kind, e.Subject, e.Time.Sub(noon).Seconds())))
+		list = append(list, fmt.Sprintf("%s %s @%.0f", e.Kind, e.Subject, e.Time.Sub(noon).Seconds()))
 	}
 	log.Unsent = nil
 	return list
@@ -140,7 +140,7 @@ func takeEvents(log *registry.OutageLog) (list []string) {
 // An outage is one event at its start and one at its end, although every host records. What only
 // one host sees must last before it counts.
 func TestOutageIsOnePairOfEvents(t *testing.T) {
-	var log registry.OutageLog
+	var log registry.ComponentLog
 	recorders := []*Recorder{{Node: "a"}, {Node: "b"}, {Node: "c"}}
 	down, partly := healthCase{failing: map[string]string{testStore: "abc"}}, healthCase{failing: map[string]string{testStore: "c"}}
 	hostLost := healthCase{lost: "b", word: cluster.NoArbiter}
@@ -153,14 +153,13 @@ func TestOutageIsOnePairOfEvents(t *testing.T) {
 		{1, partly, nil},
 		{2, healthCase{}, nil},
 		{7, partly, nil},
-		{8, down, []string{"outage " + testStore + " @0", "db outage " + testStore + " @0"}},
+		{8, down, []string{"outage " + testStore + " @0"}},
 		{9, down, nil},
 		{10, healthCase{old: "abc"}, nil}, // nobody knows
 		{11, partly, nil},
-		{12, healthCase{}, []string{"recovered " + testStore + " @12", "db recovered " + testStore + " @12"}},
-		{20, hostLost, []string{"outage host b @20", "db outage host b @20"}},
-		{21, healthCase{lost: "b"}, nil}, // the VM is protected again without b
-		{26, healthCase{lost: "b"}, []string{"db recovered host b @26"}},
+		{12, healthCase{}, []string{"recovered " + testStore + " @12"}},
+		{20, hostLost, []string{"outage host b @20"}},
+		{21, healthCase{lost: "b"}, nil},
 		{30, healthCase{}, []string{"recovered host b @30"}},
 		{40, partly, nil},
 		{45, partly, []string{"outage " + testStore + " @12"}}, // not before the last one ended

@@ -3,8 +3,8 @@
 package judge
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// steadyTime is how long a partial failure or recovery must last before it is recorded. Hosts notice a
+	// steadyTime is how long a partial failure must last before it is recorded. Hosts notice a
 	// failure or a recovery a few seconds apart, and disagree meanwhile.
 	steadyTime = 5 * time.Second
 	// keptOutages is how many ended outages the log keeps, to recognize late reports of them.
@@ -26,22 +26,20 @@ const (
 	SettleTime = 8 * time.Second
 )
 
-// Recorder turns changes of health into entries of the outage log and their events. Every host has
+// Recorder turns changes of health into entries of the components' log and the cluster's events. Every host has
 // one, and the first to write the log wins. It touches neither etcd nor the clock.
 type Recorder struct {
 	Node     string
-	unsteady map[string]time.Time // since when each change has been seen that is not steady yet
+	unsteady map[string]time.Time // by subject: since when a partial failure has been seen that is not in the log yet
 
 	// These are set by each call of Update.
-	log  *registry.OutageLog
-	view *View
-	now  time.Time
-	seen map[string]bool // the keys of unsteady that this call has seen
+	log *registry.ComponentLog
+	now time.Time
 }
 
 // Update brings the log up to date with a view, and reports whether it has to be written.
-func (r *Recorder) Update(log *registry.OutageLog, view *View, now time.Time) bool {
-	r.log, r.view, r.now, r.seen = log, view, now.UTC(), map[string]bool{}
+func (r *Recorder) Update(log *registry.ComponentLog, view *View, now time.Time) bool {
+	r.log, r.now = log, now.UTC()
 	var failed []string
 	for key, c := range view.subjects {
 		if c.Failed() && !isMachine(c, r.Node) {
@@ -56,12 +54,15 @@ func (r *Recorder) Update(log *registry.OutageLog, view *View, now time.Time) bo
 			failed = slices.DeleteFunc(failed, func(key string) bool { return key == o.Subject })
 		}
 	}
+	unsteady := map[string]time.Time{}
 	for _, key := range failed {
-		if c := view.subjects[key]; c.State == client.Down || r.isSteady(key) {
+		since := cmp.Or(r.unsteady[key], r.now)
+		if c := view.subjects[key]; c.State == client.Down || r.now.Sub(since) >= steadyTime {
 			r.open(c)
 		}
+		unsteady[key] = since // it is kept for a log that can't be written
 	}
-	maps.DeleteFunc(r.unsteady, func(key string, _ time.Time) bool { return !r.seen[key] })
+	r.unsteady = unsteady
 	trimOutages(log)
 	return len(log.Unsent) > 0
 }
@@ -71,21 +72,9 @@ func isMachine(c client.Component, name string) bool {
 	return (c.Kind == client.KindHost || c.Kind == client.KindWitness) && c.Name == name
 }
 
-// isSteady reports whether a change has been seen in every update for steadyTime.
-func (r *Recorder) isSteady(key string) bool {
-	if r.unsteady == nil {
-		r.unsteady = map[string]time.Time{}
-	}
-	if _, known := r.unsteady[key]; !known {
-		r.unsteady[key] = r.now
-	}
-	r.seen[key] = true
-	return r.now.Sub(r.unsteady[key]) >= steadyTime
-}
-
 // open starts an outage at the time of the first failed check.
 func (r *Recorder) open(c client.Component) {
-	o := registry.Outage{Subject: c.Subject(), Span: registry.Span{From: r.now}}
+	o := registry.ComponentOutage{Subject: c.Subject(), Span: registry.Span{From: r.now}}
 	if !c.Since.IsZero() && c.Since.Before(r.now) {
 		o.From = c.Since
 	}
@@ -94,18 +83,12 @@ func (r *Recorder) open(c client.Component) {
 			o.From = earlier.To.Add(time.Millisecond)
 		}
 	}
-	r.emit("", client.EventOutage, o.Subject, o.From, c.String())
-	for _, i := range r.view.VMs {
-		if affectedBy(&i, o.Subject) {
-			o.VMs = append(o.VMs, i.Name)
-			r.emit(i.Name, client.EventOutage, o.Subject, later(o.From, i.Made), c.String())
-		}
-	}
+	r.emit(client.EventOutage, o.Subject, o.From, c.String())
 	r.log.Outages = append(r.log.Outages, o)
 }
 
-// follow ends an open outage, or else updates the list of the VMs that it affects.
-func (r *Recorder) follow(o *registry.Outage, c client.Component, used bool) {
+// follow ends an open outage if its component works again, or is gone.
+func (r *Recorder) follow(o *registry.ComponentOutage, c client.Component, used bool) {
 	switch {
 	case !used && listedWhileFailed(client.KindOf(o.Subject)):
 		r.close(o, r.now, o.Subject+" is no longer tested")
@@ -117,54 +100,28 @@ func (r *Recorder) follow(o *registry.Outage, c client.Component, used bool) {
 			end = c.Since
 		}
 		r.close(o, end, recoveredText(c.Title(), registry.Span{From: o.From, To: end}))
-	case c.Failed():
-		r.followVMs(o, c)
 	}
 }
 
-func (r *Recorder) followVMs(o *registry.Outage, c client.Component) {
-	var affected []string
-	for _, i := range r.view.VMs {
-		was, is := slices.Contains(o.VMs, i.Name), affectedBy(&i, o.Subject)
-		switch {
-		case is && !was:
-			r.emit(i.Name, client.EventOutage, o.Subject, r.now, c.String())
-		case was && !is && r.isSteady(o.Subject+"\n"+i.Name):
-			r.emit(i.Name, client.EventRecovered, o.Subject, r.now, fmt.Sprintf("%s is still %s, but no longer affects this VM", c.Title(), c.State))
-			continue
-		}
-		if was || is {
-			affected = append(affected, i.Name)
-		}
-	}
-	o.VMs = affected
-}
-
-func (r *Recorder) close(o *registry.Outage, end time.Time, text string) {
+func (r *Recorder) close(o *registry.ComponentOutage, end time.Time, text string) {
 	o.To = later(end, o.From.Add(time.Millisecond))
-	r.emit("", client.EventRecovered, o.Subject, o.To, text)
-	for _, i := range r.view.VMs {
-		if slices.Contains(o.VMs, i.Name) {
-			r.emit(i.Name, client.EventRecovered, o.Subject, later(o.To, i.Made.Add(time.Millisecond)), text)
-		}
-	}
-	o.VMs = nil
+	r.emit(client.EventRecovered, o.Subject, o.To, text)
 }
 
 func recoveredText(title string, s registry.Span) string {
 	return fmt.Sprintf("%s is up again after %v", title, max(time.Second, s.To.Sub(s.From).Round(time.Second)))
 }
 
-func (r *Recorder) emit(vm, kind, subject string, at time.Time, text string) {
-	r.log.Unsent = append(r.log.Unsent, registry.QueuedEvent{VM: vm, Event: client.Event{Time: at, Node: r.Node, Kind: kind, Subject: subject, Text: text}})
+func (r *Recorder) emit(kind, subject string, at time.Time, text string) {
+	r.log.Unsent = append(r.log.Unsent, client.Event{Time: at, Node: r.Node, Kind: kind, Subject: subject, Text: text})
 }
 
 // CatchUp records what this host saw during a gap in which it could not read etcd.
 //
 // A host that is cut off sees everything else fail. So its observations count only for the part of
 // the gap in which no other host could read etcd either.
-func (r *Recorder) CatchUp(log *registry.OutageLog, view *View, gap registry.Span, seen []Recovery) {
-	r.log, r.view = log, view
+func (r *Recorder) CatchUp(log *registry.ComponentLog, view *View, gap registry.Span, seen []Recovery) {
+	r.log = log
 	for host, report := range view.reports {
 		if host == r.Node {
 			continue
@@ -201,26 +158,18 @@ func (r *Recorder) CatchUp(log *registry.OutageLog, view *View, gap registry.Spa
 func (r *Recorder) addLate(c client.Component, span registry.Span) {
 	c.State = client.Down
 	key := c.Subject()
-	if slices.ContainsFunc(r.log.Outages, func(o registry.Outage) bool { return o.Subject == key && o.Overlaps(span) }) {
+	if slices.ContainsFunc(r.log.Outages, func(o registry.ComponentOutage) bool { return o.Subject == key && o.Overlaps(span) }) {
 		return
 	}
-	r.log.Outages = append(r.log.Outages, registry.Outage{Subject: key, Span: span})
-	vms := []string{""}
-	for _, i := range r.view.VMs {
-		if dependsOn(&i, key) && i.Made.Before(span.From) {
-			vms = append(vms, i.Name)
-		}
-	}
-	for _, vm := range vms {
-		r.emit(vm, client.EventOutage, key, span.From, fmt.Sprintf("%s (seen from %s, recorded afterwards)", c, r.Node))
-		r.emit(vm, client.EventRecovered, key, span.To, recoveredText(c.Title(), span))
-	}
+	r.log.Outages = append(r.log.Outages, registry.ComponentOutage{Subject: key, Span: span})
+	r.emit(client.EventOutage, key, span.From, fmt.Sprintf("%s (seen from %s, recorded afterwards)", c, r.Node))
+	r.emit(client.EventRecovered, key, span.To, recoveredText(c.Title(), span))
 }
 
 // trimOutages drops the oldest of the outages that have ended.
-func trimOutages(log *registry.OutageLog) {
+func trimOutages(log *registry.ComponentLog) {
 	surplus := len(log.Outages) - keptOutages
-	log.Outages = slices.DeleteFunc(log.Outages, func(o registry.Outage) bool {
+	log.Outages = slices.DeleteFunc(log.Outages, func(o registry.ComponentOutage) bool {
 		drop := surplus > 0 && !o.To.IsZero()
 		if drop {
 			surplus--

@@ -210,15 +210,6 @@ func isDown(i *client.VMInfo, subject string) bool {
 	return slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.State == client.Down && c.Subject() == subject })
 }
 
-// dependsOn reports whether an outage while etcd was unavailable would have affected the VM.
-func dependsOn(i *client.VMInfo, subject string) bool {
-	kind := client.KindOf(subject)
-	quorum := kind == client.KindEtcd || kind == client.KindHost || kind == client.KindWitness
-	needsQuorum := quorum && i.FT
-	uses := slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Subject() == subject })
-	return i.Power && (needsQuorum || uses)
-}
-
 // stuckTakeoverRule finds a backup that has won the claim, and waits for a store or a switch before it goes live.
 func stuckTakeoverRule(i *client.VMInfo, f Facts) []condition.Finding {
 	for _, part := range i.Health {

@@ -17,7 +17,7 @@ import (
 
 // Troubles turns the conditions into the items of messages, and updates the ledger's list of guarded VMs. A VM is guarded once
 // it has had a backup since its start. Before that, it has no protection to lose.
-func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (list []notify.Item) {
+func (v *View) Troubles(l *notify.Ledger, outages []registry.ComponentOutage, p Plans) (list []notify.Item) {
 	for _, o := range outages {
 		if o.To.IsZero() {
 			list = append(list, v.outageItems(l, o, p)...)
@@ -81,7 +81,7 @@ func (v *View) aboutComponent(subject string) client.Conditions {
 	})
 }
 
-func (v *View) outageItems(l *notify.Ledger, o registry.Outage, p Plans) []notify.Item {
+func (v *View) outageItems(l *notify.Ledger, o registry.ComponentOutage, p Plans) []notify.Item {
 	c, known := v.subjects[o.Subject]
 	told, was := l.Told(notify.Outage, o.Subject)
 	about := v.aboutComponent(o.Subject)

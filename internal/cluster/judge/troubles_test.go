@@ -21,7 +21,7 @@ type scene struct {
 	db       *client.VMInfo
 	found    []condition.Finding
 	changing []string
-	outages  []registry.Outage
+	outages  []registry.ComponentOutage
 	shutdown *registry.Shutdown
 	stopping []string
 
@@ -42,7 +42,7 @@ func newScene() *scene {
 
 func (s *scene) fail(kind, name string) {
 	c := client.Component{Kind: kind, Name: name, State: client.Down}
-	s.Components, s.db.Health, s.outages = append(s.Components, c), append(s.db.Health, c), append(s.outages, registry.Outage{Subject: c.Subject()})
+	s.Components, s.db.Health, s.outages = append(s.Components, c), append(s.db.Health, c), append(s.outages, registry.ComponentOutage{Subject: c.Subject()})
 }
 
 // has gives the VM a condition.

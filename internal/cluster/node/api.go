@@ -101,7 +101,7 @@ func (n *Node) routes() (routes []api.Route) {
 			Do: retrying(api.NamedWithBody(n.editor.SetSecret))},
 		{Pattern: "DELETE /v1/vms/{name}/secrets", Summary: "Remove a secret that no check uses", Command: "secret delete", Role: client.Operate, Scoped: own, Inside: never, Do: retrying(api.NamedWithQuery(n.editor.DeleteSecret))},
 		{Pattern: "GET /v1/vms/{name}/events", Summary: "List a VM's events, the oldest first", Role: client.View, Scoped: own, Do: api.Named(n.records.Events)},
-		{Pattern: "GET /v1/vms/{name}/incidents", Summary: "Show what a VM's events amount to, which is where it ran, when it was protected, and its incidents", Role: client.View, Scoped: own, Do: api.Named(n.reporter.Past)},
+		{Pattern: "GET /v1/vms/{name}/incidents", Summary: "Show where a VM ran, when it was protected or down, and its incidents", Role: client.View, Scoped: own, Do: api.Named(n.outages.Past)},
 		{Pattern: "GET /v1/vms/{name}/samples", Summary: "Get a VM's measurements of the last five minutes", Role: client.View, Scoped: own, Do: api.NamedWithQuery(n.sampler.Samples)},
 		{Pattern: "GET /v1/vms/{name}/history", Summary: "Get a VM's measurements over hours, days or weeks", Role: client.View, Scoped: own, Do: api.NamedWithQuery(n.sampler.History)},
 		{Pattern: "GET /v1/vms/{name}/console", Summary: "Connect to a VM's console", Command: "console", Role: client.Operate, Scoped: own, Inside: access.Always("open consoles, because many guests offer a root shell there"),

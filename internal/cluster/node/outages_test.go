@@ -31,7 +31,7 @@ func (d simulated) firstDay(vm string) availability.Day {
 	return stored[0].First
 }
 
-// A VM that has served before and can't start is down in the report, in its history and in its condition, from the same moment on.
+// A VM that has served before and can't start is down in the report, in its incidents, in its history and in its condition, from the same moment on.
 func TestOutageIsReportedEverywhere(t *testing.T) {
 	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
 		d.create("db", false)
@@ -50,6 +50,11 @@ func TestOutageIsReportedEverywhere(t *testing.T) {
 		a.Outages = slices.DeleteFunc(a.Outages, func(o client.Outage) bool { return o.State != client.StateDown })
 		if len(a.Outages) != 1 || a.Outages[0].From.Sub(began).Abs() > time.Second || !a.Outages[0].Ongoing || a.Seconds.Down < 295 {
 			t.Fatalf("%+v", a)
+		}
+		past, err := d.outages.Past(d.Context(), "db")
+		outages := slices.DeleteFunc(past.Incidents, func(i client.Incident) bool { return i.Kind != client.IncidentOutage })
+		if d.must(err); len(outages) != 1 || !outages[0].Time.Equal(a.Outages[0].From) || !outages[0].Ended.IsZero() {
+			t.Errorf("the incidents have %+v, and the report %+v", outages, a.Outages)
 		}
 		h, err := d.sampler.History(d.Context(), "db", url.Values{"since": {began.Add(time.Minute).Format(time.RFC3339)}})
 		if d.must(err); len(h.Points) < 2 {

@@ -56,24 +56,17 @@ func (s Span) Overlaps(t Span) bool {
 	return (s.To.IsZero() || !s.To.Before(t.From)) && (t.To.IsZero() || !t.To.Before(s.From))
 }
 
-// OutageLog is the one record through which hosts agree on outages, so that each outage becomes
-// one pair of events, however many hosts notice it.
-type OutageLog struct {
-	Outages []Outage      `json:"outages,omitempty"` // all ongoing outages, and the most recent ones that have ended
-	Unsent  []QueuedEvent `json:"unsent,omitempty"`  // events that did not fit into the last transaction
+// ComponentLog is the record through which hosts agree on the outages of components, so that each becomes one pair of the
+// cluster's events, however many hosts notice it. It says nothing about VMs: package availability records when those were down.
+type ComponentLog struct {
+	Outages []ComponentOutage `json:"outages,omitempty"` // all ongoing outages, and the most recent ones that have ended
+	Unsent  []client.Event    `json:"unsent,omitempty"`  // events that did not fit into the last transaction
 
 	Revision int64 `json:"-"` // of etcd, in which the record was written
 }
 
-// Outage is a period in which a host, witness, store, switch, bridge, disk or etcd did not work.
-type Outage struct {
+// ComponentOutage is a period in which a host, witness, store, switch, bridge, disk or etcd did not work.
+type ComponentOutage struct {
 	Subject string `json:"subject"`
 	Span
-	VMs []string `json:"vms,omitempty"` // that it affects now
-}
-
-// QueuedEvent is an event of a VM, or of the cluster if VM is empty.
-type QueuedEvent struct {
-	VM string `json:"vm,omitempty"`
-	client.Event
 }

@@ -53,7 +53,7 @@ func backups(t *testing.T, b *browser) {
 	b.shows("main", "2 of 2 ready")
 	b.shows(".incidents", "Backup lost: the primary on host2 continued without a backup.*Failover: the copy on host2 went live in epoch 3, with a pause of 60.*"+
 		"Backup lost: the primary on host1 lost the backup on host3, and continued with another, with a pause of 20")
-	b.until("document.querySelectorAll('.timeline .incident').length == 3 && document.querySelectorAll('.timeline .guarded').length == 3")
+	b.until("document.querySelectorAll('.timeline .incident').length == 3")
 	b.shot("backups-vm")
 
 	b.click("#do-move")

@@ -18,6 +18,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/availability"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/node/incident"
 	"tandem/internal/services/viewer/viewertest"
@@ -40,6 +41,7 @@ type fake struct {
 	nodes     []map[string]any
 	vms       []map[string]any
 	events    map[string][]client.Event
+	account   availability.Account // of every VM
 	info      any
 	here      []object // the VMs that have a copy on host1
 	snapshots []object
@@ -241,7 +243,9 @@ func (f *fake) routes() []api.Route {
 		{Pattern: "GET /v1/stream", Role: client.View, Serve: f.hub.Serve},
 		{Pattern: "GET /v1/vms/{name}/events", Role: client.View, Do: list(func() any { return f.events["web"] })},
 		{Pattern: "GET /v1/vms/{name}/incidents", Role: client.View, Do: func(r *http.Request) (any, error) {
-			return list(func() any { return incident.Of(f.events[r.PathValue("name")]) })(r)
+			return list(func() any {
+				return incident.Of(f.events[r.PathValue("name")], availability.RecordOf(availability.Day{}, nil, f.account), f.began)
+			})(r)
 		}},
 		{Pattern: "GET /v1/vms/{name}/samples", Role: client.View, Do: func(r *http.Request) (any, error) {
 			samples := []object{}
@@ -315,4 +319,12 @@ func (f *fake) console(w http.ResponseWriter, r *http.Request) {
 		f.typed += string(b[:n])
 		f.mu.Unlock()
 	}
+}
+
+// spend adds to the record of outages how the VMs have spent the time between two moments before the fake began.
+func (f *fake) spend(from, to time.Duration, s availability.Span) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s.From, s.To = availability.MillisOf(f.began.Add(-from)), availability.MillisOf(f.began.Add(-to))
+	f.account = f.account.With(availability.Account{Spans: availability.Timeline{s}})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/availability"
 	"tandem/internal/cluster/condition"
 )
 
@@ -35,11 +36,12 @@ func (b *browser) logInAsAdmin(f *fake) {
 	b.until("document.querySelectorAll('.vm').length == 5")
 }
 
-// health shows an outage of a store and the witness: on the overview, on the VM's page, and as a
-// part of the timeline that is not green. A VM does not stay green while etcd is lost.
+// health shows an outage of a store and the witness on the overview and on the VM's page. The timeline is red
+// only where the VM was down. A VM does not stay green while etcd is lost.
 func health(t *testing.T, b *browser) {
 	f := newFake(t)
 	f.vms[0]["single_points"] = []object{{"machine": "<b>w1</b>", "roles": []string{"the store 10.0.0.9:10809"}}}
+	f.spend(time.Hour, 0, availability.Span{State: client.StateServed, Protected: true})
 	b.logInAsAdmin(f)
 	b.shows("[data-vm=web] .single", "one machine: <b>w1</b>")
 	ago := func(d time.Duration) string { return f.began.Add(-d).UTC().Format(time.RFC3339Nano) }
@@ -64,14 +66,17 @@ func health(t *testing.T, b *browser) {
 
 	b.eval("location.hash = '#/vm/web'")
 	b.shows(".health", "store 10.0.0.9:10809 on w1.*down.*it does not answer")
-	b.until("document.querySelectorAll('rect.guarded').length == 3")
+	b.until("document.querySelectorAll('rect.guarded').length == 1")
+	down := availability.Span{State: client.StateDown, Weight: availability.Seen, Cause: client.CauseCopiesLost}
+	f.spend(38*time.Minute, 36*time.Minute, down)
+	f.spend(3*time.Minute, 0, down)
 	event(40*time.Minute, "outage", "switch 10.0.0.9:7077", "switch 10.0.0.9:7077 is down: connection refused")
 	event(36*time.Minute, "recovered", "switch 10.0.0.9:7077", "switch 10.0.0.9:7077 is up again after 4m0s")
 	event(5*time.Minute, "outage", "store 10.0.0.9:10809", "store 10.0.0.9:10809 on w1 is down: it does not answer")
 	event(5*time.Minute, "outage", "witness w1", "witness w1 is down: it does not answer")
 	b.until(`{ const boxes = (s) => [...document.querySelectorAll(s)].map((e) => e.getBBox()), red = boxes('rect.outage'), green = boxes('rect.guarded');
-		red.length == 3 && green.length == 4 && !green.some((g) => red.some((r) => g.x + 0.1 < r.x + r.width && r.x + 0.1 < g.x + g.width)) }`)
-	b.shows(".incidents", "Outage: store 10.0.0.9:10809, still ongoing.*Outage: switch 10.0.0.9:7077, for 4 min")
+		red.length == 2 && green.length == 2 && !green.some((g) => red.some((r) => g.x + 0.1 < r.x + r.width && r.x + 0.1 < g.x + g.width)) }`)
+	b.shows(".incidents", "Outage: it lost all its copies, still ongoing.*Outage: it lost all its copies, for 2 min")
 	b.shot("outage-vm")
 	b.size(400, 860, "dark")
 	b.until("document.documentElement.scrollWidth <= 400")

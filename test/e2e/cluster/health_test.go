@@ -37,7 +37,7 @@ func awaitOutput(l *lab.Lab, code int, command string, patterns ...string) {
 	})
 }
 
-// awaitOutages waits until the VM's outage events are exactly the wanted ones, in any order.
+// awaitOutages waits until the cluster's outage events are exactly the wanted ones, in any order.
 func awaitOutages(l *lab.Lab, want ...string) {
 	l.T.Helper()
 	slices.Sort(want)
@@ -45,11 +45,11 @@ func awaitOutages(l *lab.Lab, want ...string) {
 	defer func() { l.T.Logf("outage events: %q", got) }()
 	l.Until("the events "+strings.Join(want, ", "), time.Minute, func() bool {
 		var events []client.Event
-		out, _, _ := l.Try("a", "events", "db", "--format", "json")
+		out, _, _ := l.Try("a", "cluster", "events", "--format", "json")
 		_ = json.Unmarshal([]byte(out), &events) // without an answer there are none yet
 		got = nil
 		for _, e := range events {
-			if e.Subject != "" {
+			if e.Kind == client.EventOutage || e.Kind == client.EventRecovered {
 				got = append(got, e.Kind+" "+e.Subject)
 			}
 		}

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -40,8 +39,8 @@ func viewWith(reports []*registry.Report) *judge.View {
 // restarted. A host that was cut off from a working cluster blames nobody.
 func TestOutagesAreRecordedAfterwards(t *testing.T) {
 	gap := registry.Span{From: second(1), To: second(60)}
-	late := []string{"outage etcd @1", "recovered etcd @60", "db outage etcd @1", "db recovered etcd @60",
-		"outage " + testStore + " @10", "recovered " + testStore + " @20", "db outage " + testStore + " @10", "db recovered " + testStore + " @20"}
+	late := []string{"outage etcd @1", "recovered etcd @60",
+		"outage " + testStore + " @10", "recovered " + testStore + " @20"}
 	for name, c := range map[string]struct {
 		others []*registry.Report
 		want   []string
@@ -51,8 +50,8 @@ func TestOutagesAreRecordedAfterwards(t *testing.T) {
 		"one after the other": {[]*registry.Report{{Gap: gap}, {Gap: registry.Span{From: second(61), To: second(66)}}}, nil},
 		"old daemon":          {[]*registry.Report{{Gap: gap}, nil}, nil},
 	} {
-		var log registry.OutageLog
-		save := func(next registry.OutageLog) error { log = next; return nil }
+		var log registry.ComponentLog
+		save := func(next registry.ComponentLog) error { log = next; return nil }
 		for range 2 { // the second host saw the same
 			h, path := &Monitor{}, filepath.Join(t.TempDir(), journalFile)
 			h.View.Store(viewWith(c.others))
@@ -75,7 +74,7 @@ func TestOutagesAreRecordedAfterwards(t *testing.T) {
 		}
 		var got []string
 		for _, e := range log.Unsent {
-			got = append(got, strings.TrimSpace(fmt.Sprintf("%s %s %s @%.0f", e.VM, e.Kind, e.Subject, e.Time.Sub(noon).Seconds())))
+			got = append(got, fmt.Sprintf("%s %s @%.0f", e.Kind, e.Subject, e.Time.Sub(noon).Seconds()))
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package health makes a daemon's checks of what VMs depend on, and records outages. Package judge draws the conclusions.
+// Package health makes a daemon's checks of what VMs depend on, and records their outages. Package judge draws the conclusions.
 //
 // # Why does every host check the stores and switches?
 //
@@ -223,15 +223,15 @@ func (hm *Monitor) recordOutages(ctx context.Context, w *outageWriter) error {
 		return nil
 	}
 	w.Node = set.Name
-	log, err := c.Outages(ctx)
+	log, err := c.ComponentLog(ctx)
 	if err != nil || hm.View.Load() != hm.Current() {
 		w.collect()
 		return nil // the controller of the view reports that etcd is lost
 	}
-	return w.step(log, time.Now().UTC(), func(log registry.OutageLog) error {
-		err := c.SaveOutages(ctx, log)
+	return w.step(log, time.Now().UTC(), func(log registry.ComponentLog) error {
+		err := c.SaveComponentLog(ctx, log)
 		for _, e := range log.Unsent {
-			if err == nil && e.VM == "" {
+			if err == nil {
 				hm.local.Log.Warn(e.Text, "kind", e.Kind)
 			}
 		}
@@ -281,7 +281,7 @@ func (w *outageWriter) saveJournal() {
 }
 
 // step is called with each log that was read from etcd. It calls save if the log has changed.
-func (w *outageWriter) step(log registry.OutageLog, now time.Time, save func(registry.OutageLog) error) error {
+func (w *outageWriter) step(log registry.ComponentLog, now time.Time, save func(registry.ComponentLog) error) error {
 	w.noteRead(now)
 	w.collect()
 	view, gap := w.health.View.Load(), w.journal.Gap

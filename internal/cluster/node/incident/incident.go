@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package incident reads a history out of events: which host ran a VM when, when the VM was protected, and what has gone wrong.
-// It decides by the events' fields, and only passes their texts on. It reads no clock.
+// Package incident tells a VM's history. Its events say which host ran it when, and what has happened to its copies. When it was
+// down or protected comes only from the record of outages, because a server that loses its power leaves no event. It reads no clock.
 package incident
 
 import (
@@ -11,23 +11,27 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/availability"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica/report"
 	"tandem/internal/host/control"
 )
 
-// Of reads a VM's events, which have the oldest first.
-func Of(events []client.Event) client.VMPast {
-	r := reader{VMPast: client.VMPast{Primaries: []client.Tenure{}, Protected: []client.Period{}, Incidents: []client.Incident{}}, noticed: map[string]client.Event{}}
+// Of joins a VM's events, which have the oldest first, with its record of outages from the first event to the present.
+func Of(events []client.Event, record availability.Record, present time.Time) client.VMPast {
+	past := read(events)
+	past.Protected = record.Protected(present)
+	past.Incidents = append(past.Incidents, record.Incidents(present)...)
+	slices.SortStableFunc(past.Incidents, byTime)
+	return past
+}
+
+func read(events []client.Event) client.VMPast {
+	r := reader{VMPast: client.VMPast{Primaries: []client.Tenure{}, Incidents: []client.Incident{}}, noticed: map[string]client.Event{}}
 	for _, e := range events {
 		r.read(e)
 	}
-	for _, o := range Outages(events) {
-		r.Protected = without(r.Protected, client.Period{From: o.Time, To: o.Ended})
-		r.Incidents = append(r.Incidents, o)
-	}
-	slices.SortStableFunc(r.Incidents, byTime)
 	return r.VMPast
 }
 
@@ -35,8 +39,9 @@ func byTime(a, b client.Incident) int { return a.Time.Compare(b.Time) }
 
 type reader struct {
 	client.VMPast
-	noticed  map[string]client.Event // by host: with which its copy has left the pair
-	dropping []client.Event          // about backups that the primary has lost, until its claim has dropped them
+	hasBackup bool                    // the primary was last in the state Protected
+	noticed   map[string]client.Event // by host: with which its copy has left the pair
+	dropping  []client.Event          // about backups that the primary has lost, until its claim has dropped them
 }
 
 func (r *reader) read(e client.Event) {
@@ -45,13 +50,9 @@ func (r *reader) read(e client.Event) {
 		r.stateChanged(e)
 	case kind == report.FollowerChanged:
 		r.followerChanged(e)
-	case kind == report.GuestExit:
-		r.protect(false, e.Time)
 	case e.Cause == records.CauseColdRestart:
-		r.protect(false, e.Time)
 		r.add(e, client.IncidentRestart, "on "+e.Node, "All copies were lost, so the guest has booted from its disks.")
 	case kind == report.Restarted && e.Epoch != 0:
-		r.protect(false, e.Time)
 		r.add(e, client.IncidentRestart, "on "+e.Node, e.Text)
 	case kind == report.Restarted, kind == report.Rebooted, kind == report.RebootLoop:
 		r.add(e, client.IncidentReboot, "on "+e.Node, e.Text)
@@ -66,7 +67,7 @@ func (r *reader) read(e client.Event) {
 
 func (r *reader) stateChanged(e client.Event) {
 	if e.From == control.Protected || e.To == control.Protected || e.To == control.Live {
-		r.protect(e.To == control.Protected, e.Time)
+		r.hasBackup = e.To == control.Protected
 	}
 	if slices.Contains([]string{control.Solo, control.Syncing, control.Protected, control.Live}, e.To) {
 		r.ran(e)
@@ -98,7 +99,7 @@ func (r *reader) followerChanged(e client.Event) {
 	if e.To != control.Halted {
 		return
 	}
-	if r.isProtected() {
+	if r.hasBackup {
 		r.ran(e)
 		for _, lost := range r.dropping {
 			r.add(e, client.IncidentBackupLost, fmt.Sprintf("the primary on %s lost the backup on %s, and continued with another", e.Node, cmp.Or(lost.Peer, "another host")), lost.Detail)
@@ -124,40 +125,8 @@ func (r *reader) ran(e client.Event) {
 	r.Primaries = append(r.Primaries, client.Tenure{Period: client.Period{From: e.Time}, Host: e.Node, Epoch: e.Epoch})
 }
 
-func (r *reader) isProtected() bool {
-	return len(r.Protected) > 0 && r.Protected[len(r.Protected)-1].To.IsZero()
-}
-
-func (r *reader) protect(protected bool, at time.Time) {
-	switch {
-	case protected == r.isProtected():
-	case protected:
-		r.Protected = append(r.Protected, client.Period{From: at})
-	default:
-		r.Protected[len(r.Protected)-1].To = at
-	}
-}
-
-// without cuts a gap out of some periods.
-func without(periods []client.Period, gap client.Period) []client.Period {
-	left := []client.Period{}
-	for _, p := range periods {
-		if !p.To.IsZero() && !p.To.After(gap.From) || !gap.To.IsZero() && !gap.To.After(p.From) {
-			left = append(left, p)
-			continue
-		}
-		if p.From.Before(gap.From) {
-			left = append(left, client.Period{From: p.From, To: gap.From})
-		}
-		if !gap.To.IsZero() && (p.To.IsZero() || gap.To.Before(p.To)) {
-			left = append(left, client.Period{From: gap.To, To: p.To})
-		}
-	}
-	return left
-}
-
-// Outages pairs the events at the start and at the end of each outage.
-func Outages(events []client.Event) (list []client.Incident) {
+// componentOutages pairs the cluster's events at the start and at the end of each outage of a component.
+func componentOutages(events []client.Event) (list []client.Incident) {
 	open := map[string]int{} // by subject: the index in list
 	for _, e := range events {
 		switch at, isOpen := open[e.Subject]; {
@@ -179,9 +148,9 @@ const listed = 10
 
 // OfCluster reads the cluster's own events, and those of its VMs by their names.
 func OfCluster(own []client.Event, vms map[string][]client.Event, now time.Time) client.Incidents {
-	all := client.Incidents{Newest: append([]client.Incident{}, Outages(own)...)}
+	all := client.Incidents{Newest: append([]client.Incident{}, componentOutages(own)...)}
 	for vm, events := range vms {
-		for _, i := range Of(events).Incidents {
+		for _, i := range read(events).Incidents {
 			switch {
 			case i.Kind == client.IncidentCrash, i.Kind == client.IncidentRestart:
 				i.Text = vm + " " + i.Text

@@ -116,7 +116,7 @@ func (sd *sender) sendShared(ctx context.Context) error {
 		if len(l.Targets) == 0 {
 			return nil
 		}
-		log, err := c.Outages(ctx)
+		log, err := c.ComponentLog(ctx)
 		if err != nil {
 			return err
 		}

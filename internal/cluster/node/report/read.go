@@ -12,6 +12,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/availability"
+	"tandem/internal/cluster/node/incident"
 )
 
 const (
@@ -92,6 +93,28 @@ func (rec *Recorder) Report(ctx context.Context, query url.Values) (client.Repor
 		r.VMs = append(r.VMs, record.Report(vms[i].Name, from, to, to.Equal(present)))
 	}
 	return r, err
+}
+
+// Past answers GET /v1/vms/NAME/incidents. It reaches back to the oldest event that is kept, and at most as far as one report.
+func (rec *Recorder) Past(ctx context.Context, name string) (client.VMPast, error) {
+	events, err := rec.Records.Events(ctx, name)
+	if err != nil {
+		return client.VMPast{}, err
+	}
+	present := rec.Present()
+	v, exists := rec.Records.Newest().VM(name)
+	if !exists {
+		return incident.Of(events, availability.Record{}, present), nil
+	}
+	age := maxDays * 24 * time.Hour
+	if len(events) > 0 {
+		age = min(age, max(0, present.Sub(events[0].Time)))
+	}
+	list, err := rec.Read(ctx, []client.VM{v}, present.Add(-age), present)
+	if err != nil {
+		return client.VMPast{}, err
+	}
+	return incident.Of(events, list[0], present), nil
 }
 
 // periodOf returns a month or the last days, as far as they have passed.

@@ -16,7 +16,7 @@ export const mark = (i, x, y) => svg("g", { class: `incident ${i.kind}${i.planne
 function line({ primaries, protected: periods, incidents }, hosts, now) {
   const span = (from, to, rest) => ({ ...rest, from: Date.parse(from), to: to ? Date.parse(to) : now });
   const reigns = primaries.map((p) => span(p.from, p.to, p)), guarded = periods.map((p) => span(p.from, p.to));
-  const outages = incidents.filter((i) => i.kind === "outage").map((i) => span(i.time, i.ended, { text: i.why }));
+  const outages = incidents.filter((i) => i.kind === "outage").map((i) => span(i.time, i.ended, { text: i.text }));
   const begin = Math.min(reigns[0].from, now - 60000), x = (t) => ((t - begin) / (now - begin)) * (W - 8) + 4;
   const hue = (node) => "host" + (Math.max(0, hosts.indexOf(node)) % 6);
   const step = [60, 300, 900, 3600, 4 * 3600, 86400, 7 * 86400].map((s) => s * 1000).find((s) => (now - begin) / s <= 8) || (now - begin) / 6;
@@ -45,15 +45,15 @@ function row(i) {
     h("div", {}, h("strong", {}, names[i.kind] || i.kind), ": ", i.text,
       i.pause_ms > 0 && h("span", { class: "took" }, `, with a pause of ${seconds(i.pause_ms / 1000)}`),
       i.kind === "outage" && h("span", { class: "took" }, i.ended ? `, for ${seconds((Date.parse(i.ended) - t) / 1000)}` : ", still ongoing"),
-      h("p", {}, i.why)));
+      i.why && h("p", {}, i.why)));
 }
 
 export const incidentList = (incidents) => h("ol", { class: "incidents" }, incidents.slice(-20).reverse().map(row));
 
-const keys = { reigns: "host and epoch of the primary", safe: "protected", down: "outage", marked: "failover, crash, or a backup lost", planned: "planned" };
+const keys = { reigns: "host and epoch of the primary", safe: "protected", down: "down", marked: "failover, crash, or a backup lost", planned: "planned" };
 
 // timeline is a VM's past as a picture and as a list.
 export const timeline = (past, hosts) => [
   past.primaries.length > 0 && [h("div", { class: "scroll newest" }, line(past, hosts, Date.now())),
     h("p", { class: "legend" }, Object.entries(keys).map(([kind, text]) => h("span", { class: "key " + kind }, text)))],
-  past.incidents.length ? incidentList(past.incidents) : h("p", { class: "muted" }, "No failovers, moves, crashes or outages in the recorded events.")];
+  past.incidents.length ? incidentList(past.incidents) : h("p", { class: "muted" }, "No failovers, moves, crashes or outages are recorded.")];

@@ -127,7 +127,7 @@ export function vmPage(root, name, tab) {
 }
 
 function present(root, name, tab) {
-  const history = watch(() => vmPath(name, "/incidents"), { stale: eventOf(name) });
+  const history = watch(() => vmPath(name, "/incidents"), { stale: eventOf(name), every: () => 15000 });
   const head = h("div", { class: "head" }), pair = h("section", { class: "duo", "aria-label": "Copies" }), actions = h("div", { class: "actions", role: "toolbar", "aria-label": "Actions" });
   const figures = figuresOf(name), snapshots = snapshotsCard(name), past = h("div"), list = h("ol", { class: "events" }), more = h("details", { ontoggle: redraw }, h("summary", { id: "all-events" }, "All events"), list);
   const health = h("div"), facts = h("div"), disks = disksCard(name), archive = archiveCard(name, history), memory = h("span", { class: "actions" });
