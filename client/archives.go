@@ -244,13 +244,8 @@ func (c *Client) RemoveArchive(ctx context.Context, name string) error {
 	return c.call(ctx, "DELETE", "/archives/"+url.PathEscape(name), nil, nil)
 }
 
-// ArchivedVMs lists the VMs of which an archive has a history.
-func (c *Client) ArchivedVMs(ctx context.Context, name string) (vms []string, err error) {
-	return c.ArchivedVMsAsOf(ctx, name, time.Time{})
-}
-
-// ArchivedVMsAsOf is ArchivedVMs for the bucket as it was at a time.
-func (c *Client) ArchivedVMsAsOf(ctx context.Context, name string, asOf time.Time) (vms []string, err error) {
+// ArchivedVMs lists the VMs of which an archive has a history. Unless asOf is zero, it reads the bucket as it was at that time.
+func (c *Client) ArchivedVMs(ctx context.Context, name string, asOf time.Time) (vms []string, err error) {
 	return vms, c.call(ctx, "GET", "/archives/"+url.PathEscape(name)+"/vms?"+Moment{AsOf: asOf}.query().Encode(), nil, &vms)
 }
 

@@ -171,8 +171,8 @@ func (t NotifyTarget) String() string {
 	switch {
 	case err != nil:
 		return "an address that is not valid"
-	case t.Webhook != "" && FormatOf(u) != WebhookJSON:
-		return fmt.Sprintf("%s://%s/… (%s)", u.Scheme, u.Host, FormatOf(u))
+	case t.Webhook != "" && t.Format() != WebhookJSON:
+		return fmt.Sprintf("%s://%s/… (%s)", u.Scheme, u.Host, t.Format())
 	case t.Webhook != "", t.Heartbeat != "":
 		return u.Scheme + "://" + u.Host + "/…"
 	}

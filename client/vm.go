@@ -236,6 +236,3 @@ func (c *Client) Clone(ctx context.Context, name string, q CloneRequest) error {
 func (c *Client) SetTemplate(ctx context.Context, name string, template bool) error {
 	return c.call(ctx, "PUT", "/vms/"+url.PathEscape(name)+"/template", TemplateRequest{template}, nil)
 }
-
-// IsPaired is Paired, also for the answer of an older daemon.
-func (v VMInfo) IsPaired() bool { return v.Paired || v.Protected }

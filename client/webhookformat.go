@@ -21,8 +21,8 @@ const (
 	WebhookNtfy    WebhookFormat = "ntfy"
 )
 
-// formatMark starts the fragment of a URL that names its format. A fragment is not sent to the server. A field of
-// Target would be lost whenever a daemon of an older release writes the ledger.
+// formatMark starts the fragment of a URL that names its format. A fragment is not sent to the server. This is how the
+// API, the provider and the stored targets spell the format.
 const formatMark = "format="
 
 func (f WebhookFormat) check() error {
@@ -51,8 +51,12 @@ var services = []struct {
 	{"ntfy.sh", "/", WebhookNtfy},
 }
 
-// FormatOf returns the format that a webhook's URL names, or else that of its service.
-func FormatOf(u *url.URL) WebhookFormat {
+// Format returns the format that a webhook's URL names, or else that of its service.
+func (t NotifyTarget) Format() WebhookFormat {
+	u, err := t.Server()
+	if err != nil {
+		return WebhookJSON
+	}
 	if f, chosen := chosenFormat(u); chosen && f.check() == nil {
 		return f
 	}

@@ -20,8 +20,8 @@ func TestFormats(t *testing.T) {
 		WithFormat("https://example.org/topic#part", WebhookNtfy):                                      WebhookNtfy,
 		WithFormat("https://ntfy.sh/topic", WebhookJSON):                                               WebhookJSON,
 	} {
-		if u, err := (NotifyTarget{Webhook: webhook}).Server(); err != nil || FormatOf(u) != want {
-			t.Errorf("%s does not have the format %s: %v", webhook, want, err)
+		if got := (NotifyTarget{Webhook: webhook}).Format(); got != want {
+			t.Errorf("%s has the format %s, and not %s", webhook, got, want)
 		}
 	}
 	if (NotifyTarget{Webhook: WithFormat("https://example.org", "irc")}).Check() == nil {

@@ -212,7 +212,7 @@ func watchAgents(ctx context.Context, w io.Writer, daemon *client.Client, vm str
 			kept := slices.IndexFunc(after, func(i client.AddressInfo) bool { return i.Address == was.Address })
 			heir := slices.IndexFunc(after, func(i client.AddressInfo) bool { return i.Address.Is4() == was.Address.Is4() && i.Agent == was.Agent })
 			switch {
-			case kept >= 0 && after[kept].Trouble != "": // such as that a daemon of release 0.10 has left the agent behind
+			case kept >= 0 && after[kept].Trouble != "":
 				fmt.Fprintf(w, "The agent of %v has a problem: %s\n", was.Address, after[kept].Trouble)
 			case kept >= 0:
 			case heir >= 0:

@@ -84,7 +84,7 @@ func (f *readFlags) vms(c *cobra.Command, a *asks) ([]string, error) {
 		return nil, err
 	}
 	if !f.isDirect() {
-		return a.client().ArchivedVMsAsOf(c.Context(), f.archive, m.AsOf)
+		return a.client().ArchivedVMs(c.Context(), f.archive, m.AsOf)
 	}
 	d, err := f.direct(c)
 	if err != nil {

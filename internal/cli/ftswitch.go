@@ -13,7 +13,7 @@ import (
 )
 
 func ftEnable() *cobra.Command {
-	c := ftSwitch("enable", "Protect a VM with a backup that can take over at any moment", true, " to be protected", client.VMInfo.IsPaired)
+	c := ftSwitch("enable", "Protect a VM with a backup that can take over at any moment", true, " to be protected", func(v client.VMInfo) bool { return v.Paired })
 	c.Long = "For a running VM, the command returns when the VM is protected. If no backup can be made, it fails\n" +
 		"with the cause, and the order stays stored."
 	return c

@@ -294,7 +294,7 @@ func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *client.Client, 
 		if now, err := c.VM(ctx, before.Name); err == nil {
 			v = now
 		}
-		if v.IsPaired() && v.Epoch > before.Epoch && !samePrimary(v, before) {
+		if v.Paired && v.Epoch > before.Epoch && !samePrimary(v, before) {
 			return a.print(w, v, func(w io.Writer) {
 				fmt.Fprintf(w, "again protected after\t%v\n", time.Since(began).Round(100*time.Millisecond))
 				describeVM(w, v)

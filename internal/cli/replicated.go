@@ -65,7 +65,7 @@ func tellKept(w io.Writer, address string) {
 
 // tellNewBackup says that a change of a replicated disk has cost a VM its backup for a moment.
 func tellNewBackup(w io.Writer, v client.VMInfo) {
-	if v.Backup != nil && v.IsPaired() {
+	if v.Backup != nil && v.Paired {
 		fmt.Fprintf(w, "%s gets a new backup for this change, and is not protected until then: 'tandem ft status %s --wait 1h' waits for it.\n", v.Name, v.Name)
 	}
 }

@@ -122,7 +122,7 @@ func restoreArchiveCommand() *cobra.Command {
 				return err
 			}
 			if len(list) == 1 {
-				vms, err := a.client().ArchivedVMsAsOf(ctx, r.Archive, r.AsOf)
+				vms, err := a.client().ArchivedVMs(ctx, r.Archive, r.AsOf)
 				return cmp.Or[error](err, usageError{fmt.Errorf("name the VM to restore; the archive has: %s", cmp.Or(strings.Join(vms, ", "), "none"))})
 			}
 			r.As = cmp.Or(r.As, list[1])

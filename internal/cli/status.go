@@ -183,7 +183,7 @@ func ftStatus() *cobra.Command {
 func awaitProtection(ctx context.Context, a *asks, vm string, most time.Duration) (client.VMInfo, error) {
 	for end := time.Now().Add(most); ; {
 		v, _, err := a.client().VMOrCopy(ctx, vm)
-		if err != nil || v.IsPaired() || !time.Now().Before(end) {
+		if err != nil || v.Paired || !time.Now().Before(end) {
 			return v, err
 		}
 		select {

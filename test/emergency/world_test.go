@@ -176,7 +176,7 @@ func (w *world) status(host string) (i client.Info, vm client.VMInfo) {
 func (w *world) awaitPair() {
 	for end := time.Now().Add(7 * time.Minute); !w.over.Load(); w.Sleep(2 * time.Second) {
 		i, vm := w.status("a")
-		if vm.BackupsReady == w.setup.Backups && (vm.IsPaired() || !vm.FT) && vm.Name != "" && w.host != "" {
+		if vm.BackupsReady == w.setup.Backups && (vm.Paired || !vm.FT) && vm.Name != "" && w.host != "" {
 			break
 		}
 		if time.Now().After(end) {

@@ -20,7 +20,7 @@ var ofControls = []mutant{
 	{"control: a server is fenced because its daemon is stopped", "internal/cluster/node/tiebreakcontroller/peer.go",
 		"Silent: !isSignOfLife(err)", "Silent: true", "./test/twoservers", "TestFenceDevices/kernel_answers", ""},
 	{"control: a VM reaches another VM's claim", "internal/cluster/etcd/authorize.go",
-		" && (vm == AnyVM || name == string(vm))", "", "./internal/cluster/etcd", "TestVMRights", ""},
+		" && name == string(vm)", "", "./internal/cluster/etcd", "TestVMRights", ""},
 	{"control: a VM reads a range of records", "internal/cluster/etcd/authorize.go",
 		"len(rangeEnd) == 0 && ", "", "./internal/cluster/etcd", "TestVMRights", ""},
 	{"control: a parser opens files", "internal/base/sandbox/sandbox.go",

@@ -37,7 +37,7 @@ var ofTies = []mutant{
 	{"ties: a new daemon forgets a promise", "internal/cluster/tiebreak/tiebreak.go",
 		"if h.Promised {", "if false {", "./test/twoservers", "TestFencing", ""},
 	{"ties: a new daemon forgets how long its promise was", "internal/cluster/tiebreak/tiebreak.go",
-		"max(m.Granted.Promise, OldTerm.Promise)", "OldTerm.Promise", "./internal/cluster/tiebreak", "TestPromiseIsKept", ""},
+		"max(m.Granted.Promise, UntimedTerm.Promise)", "UntimedTerm.Promise", "./internal/cluster/tiebreak", "TestPromiseIsKept", ""},
 	{"ties: a new daemon forgets an order", "internal/cluster/tiebreak/tiebreak.go",
 		"m.Order, m.OffAt", "0, m.OffAt", "./internal/cluster/tiebreak", "TestOrderUnderWay", ""},
 	{"ties: a late proof counts", "internal/cluster/tiebreak/fencing.go",

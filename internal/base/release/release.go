@@ -14,9 +14,6 @@ const (
 	Current Number = 12
 	// Oldest is the oldest release that may run beside this program.
 	Oldest = Current - 1
-
-	// lenient is the last release that works with all earlier ones.
-	lenient Number = 10
 )
 
 // Of returns the release of a program's version, such as "0.10.0-dev (6a821f5)", or 0 if that is no version.
@@ -51,9 +48,8 @@ func (m *Mismatch) Error() string {
 	if m.Release > Current {
 		return fmt.Sprintf("%s has release %v, which is too new for release %v: install release %[2]v", m.Peer, m.Release, Current)
 	}
-	has := "release " + m.Release.String()
 	if m.Release == 0 {
-		has = "a release before " + lenient.String()
+		return fmt.Sprintf("%s has a release before %v, which is too old for release %v: install release %[2]v first", m.Peer, Oldest, Current)
 	}
-	return fmt.Sprintf("%s has %s, which is too old for release %v: install release %v first, and upgrade one release at a time", m.Peer, has, Current, max(m.Release+1, lenient))
+	return fmt.Sprintf("%s has release %v, which is too old for release %v: install release %v first, and upgrade one release at a time", m.Peer, m.Release, Current, m.Release+1)
 }

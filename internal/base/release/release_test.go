@@ -20,8 +20,8 @@ func TestOf(t *testing.T) {
 // The neighbouring releases pass. For any other, the error says which release to install.
 func TestCheck(t *testing.T) {
 	for n, want := range map[Number]string{
-		0:           "b has a release before 0.10, which is too old",
-		8:           "install release 0.10 first",
+		0:           fmt.Sprintf("b has a release before %v, which is too old", Oldest),
+		8:           "install release 0.9 first",
 		Current - 2: fmt.Sprintf("install release %v first", Oldest),
 		Current - 1: "",
 		Current:     "",

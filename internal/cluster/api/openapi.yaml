@@ -2586,8 +2586,7 @@ paths:
           description: The VM's past
         default:
           $ref: '#/components/responses/Problem'
-      summary: Show what a VM's events amount to, which is where it ran, when it was
-        protected, and its incidents
+      summary: Show where a VM ran, when it was protected or down, and its incidents
       tags:
         - vms
       x-role: view

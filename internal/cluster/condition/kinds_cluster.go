@@ -100,8 +100,8 @@ var (
 		Remedy: "Run tandem cluster restore {subject} when the work is done.",
 		Guide:  "run/maintenance.md#take-a-server-out-for-maintenance", Commands: []string{restoreHost}})
 	RotationDue = clusterKinds.declare("rotation-due", Meaning{Severity: info, Traits: OfCluster,
-		Means:  "All machines are upgraded from release 0.8 or earlier, so the cluster is about to replace its CA. That ends the way back to those releases.",
-		Remedy: "To keep the way back open, stop the daemon of one machine."})
+		Means:  "The cluster has the CA of release 0.8 or earlier, and replaces it once all machines have been up for ten minutes.",
+		Remedy: "Keep all machines up until that is done."})
 	WrongRelease = clusterKinds.declare("wrong-release", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
 		Means:  "A machine is up with a release that is more than one release older or newer than this one. Such a server gets no new copies, and no other daemon can start while it runs.",
 		Remedy: "Install the release that the condition names, or stop the daemon on {subject}.",

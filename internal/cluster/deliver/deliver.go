@@ -28,7 +28,7 @@ func Send(ctx context.Context, t client.NotifyTarget, m notify.Message) error {
 	defer cancel()
 	switch t.Kind() {
 	case client.WebhookTarget:
-		return post(ctx, server, m)
+		return post(ctx, server, t.Format(), m)
 	case client.MailTarget:
 		return sendMail(ctx, server, t, m)
 	case client.HeartbeatTarget:

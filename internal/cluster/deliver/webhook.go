@@ -21,8 +21,8 @@ import (
 // sender follows no redirect, because the page that it leads to, such as a login form, would count as a success.
 var sender = http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 
-func post(ctx context.Context, server *url.URL, m notify.Message) error {
-	p, err := formats[client.FormatOf(server)](m)
+func post(ctx context.Context, server *url.URL, format client.WebhookFormat, m notify.Message) error {
+	p, err := formats[format](m)
 	if err != nil {
 		return err
 	}

@@ -23,9 +23,6 @@ import (
 // read the cluster's identity, and read and write its own claim and UEFI variables. Nothing about this is stored in
 // etcd, so it holds through every change of the members.
 
-// AnyVM is the name in a certificate that is valid for the records of all VMs.
-const AnyVM = "*"
-
 // maxClaim bounds the bytes of a claim, which every daemon keeps in memory.
 const maxClaim = 4 << 10
 
@@ -118,5 +115,5 @@ func (vm vmRights) mayWrite(key, value []byte) bool {
 // owns reports whether a key is the one that keyOf returns for this VM.
 func (vm vmRights) owns(key []byte, keyOf func(vm string) string) bool {
 	name, ok := strings.CutPrefix(string(key), keyOf(""))
-	return ok && ValidName(name) && (vm == AnyVM || name == string(vm))
+	return ok && ValidName(name) && name == string(vm)
 }

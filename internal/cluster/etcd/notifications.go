@@ -23,8 +23,8 @@ func (c *Client) EditLedger(ctx context.Context, edit func(*notify.Ledger) error
 	if err != nil {
 		return err
 	}
-	// Releases up to 0.10 keep some open troubles and all instabilities in a second record. It is written only together with the
-	// ledger, so the ledger's revision guards both.
+	// Release 0.11 reads the instabilities only from a second record, in which earlier releases have also stored some open troubles.
+	// It is written only together with the ledger, so the ledger's revision guards both.
 	annex, _, err := readRecord[notify.Ledger](ctx, c, annexKey)
 	if err != nil {
 		return err

@@ -36,7 +36,7 @@ func newPair() pair {
 			e.Findings = append(e.Findings, registry.Finding{Test: test, Result: client.Passed, Steady: true, At: noon})
 		}
 		e.Findings[3].Answering = []netip.Addr{guestIP}
-		s.Copies["db"][host] = registry.Copy{Token: host, Alive: true, Rehearses: true}
+		s.Copies["db"][host] = registry.Copy{Token: host, Alive: true}
 		s.Alive[host] = registry.Alive{Health: &registry.Report{Reflects: true, Checks: []registry.Check{{Subject: "bridge br0"}}, Evidence: map[string]registry.Evidence{"db": e}}}
 	}
 	s.Proofs = map[string]registry.Proof{"db": {Networks: s.VMs[0].Spec.Networks(), Addresses: []registry.GuestAddress{{IP: guestIP}}}}
@@ -98,8 +98,7 @@ func TestAnswers(t *testing.T) {
 		"the backup can't claim":     {func(p pair) { p.set("b", failed, arbiter) }, "no arbiter, yes, no, b"},
 		"nobody can claim":           {func(p pair) { p.set("a b", failed, arbiter) }, "no arbiter, yes, no, "},
 		"the primary can't claim":    {func(p pair) { p.set("a", failed, arbiter) }, "no arbiter, yes, yes, "},
-		"a new backup":               {func(p pair) { p.Copies["db"]["b"] = registry.Copy{Token: "new", Alive: true, Rehearses: true} }, "starting, yes, unknown, "},
-		"an older backup":            {func(p pair) { p.Copies["db"]["b"] = registry.Copy{Token: "b", Alive: true} }, "protected, yes, unknown, "},
+		"a new backup":               {func(p pair) { p.Copies["db"]["b"] = registry.Copy{Token: "new", Alive: true} }, "starting, yes, unknown, "},
 		"the guest is silent":        {func(p pair) { p.set("a b", failed, address, ping) }, "service down, no, unknown, "},
 		"the guest drops pings":      {func(p pair) { p.set("a b", failed, ping) }, "protected, yes, yes, "},
 		"the guest ignores the test": {func(p pair) { p.set("a b", ignored, address, ping); clear(p.Proofs) }, "protected, unknown, unknown, "},

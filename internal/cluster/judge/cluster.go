@@ -83,7 +83,7 @@ func (sv Survey) rotationRule() []condition.Finding {
 	if !sv.snapshot.IsRotationDue() {
 		return nil
 	}
-	return []condition.Finding{{Kind: condition.RotationDue, Summary: "the cluster replaces its CA once all machines have been up for ten minutes, and releases before 0.9 can't join after that"}}
+	return []condition.Finding{{Kind: condition.RotationDue, Summary: "the cluster replaces its CA once all machines have been up for ten minutes"}}
 }
 
 // hadCondition reports whether the records list a condition of the cluster as current.

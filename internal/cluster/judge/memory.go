@@ -25,10 +25,10 @@ const (
 	keptAddresses, keptNeighbours, keptSegments = 4, 2, 32
 )
 
-// ProofHost returns the host that stores a VM's proof. That is the primary's host if its daemon stores proofs, and otherwise the first host that does.
+// ProofHost returns the host that stores a VM's proof. That is the primary's host if it is up, and otherwise the first host that is.
 func (sv Survey) ProofHost(vm string) string {
 	for _, host := range append([]string{sv.snapshot.Claims[vm].Node}, slices.Sorted(maps.Keys(sv.reports))...) {
-		if r := sv.reports[host]; r != nil && r.Proves {
+		if sv.reports[host] != nil {
 			return host
 		}
 	}

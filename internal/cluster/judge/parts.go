@@ -202,7 +202,7 @@ func (sv Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePo
 
 // affectedBy reports whether a component's outage costs the VM its protection or its service now.
 func affectedBy(i *client.VMInfo, subject string) bool {
-	return i.Power && !i.IsPaired() && isDown(i, subject)
+	return i.Power && !i.Paired && isDown(i, subject)
 }
 
 // isDown reports whether one of a VM's components is down.

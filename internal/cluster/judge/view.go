@@ -85,7 +85,7 @@ func (sv Survey) tested(i *client.VMInfo, proof registry.Proof) (list []client.C
 	for _, h := range sv.nodes {
 		o := ev.host(h.Name)
 		for _, in := range ev.segments {
-			mayGetBackup := i.FT && !i.IsPaired() && !h.Witness
+			mayGetBackup := i.FT && !i.Paired && !h.Witness
 			if c := ev.tap(o, in.Card); o.rehearses || mayGetBackup {
 				add(c.Kind, c.Name, o.rehearses && c.State == client.Up)
 			}

@@ -31,7 +31,7 @@ type vmEvidence struct {
 // observer is a host and its evidence of the VM.
 type observer struct {
 	name      string
-	rehearses bool              // the host has a copy that rehearses
+	rehearses bool              // the host has a running copy
 	rehearsed registry.Evidence // the rehearsals of that copy
 	former    registry.Evidence // the rehearsals of a copy that has ended after a failed rehearsal
 	asked     registry.Evidence // the tests of the guest and its neighbours under the current primary
@@ -60,7 +60,7 @@ func (sv Survey) observerOf(vm, host string) *observer {
 		return &observer{name: host, rehearses: true, rehearsed: e, asked: e}
 	}
 	c := sv.snapshot.Copies[vm][host]
-	o := &observer{name: host, rehearses: c.Alive && c.Rehearses}
+	o := &observer{name: host, rehearses: c.Alive}
 	switch {
 	case o.rehearses && e.Token == c.Token && !e.Former:
 		o.rehearsed = e

@@ -58,7 +58,7 @@ func (m stopped) withCopy(program string) {
 	start, _ := m.System.StartTime(os.Getpid())
 	m.must(os.Mkdir(notes, 0o700), os.Mkdir(m.Folder("db"), 0o700))
 	l, err := net.Listen("unix", filepath.Join(m.Folder("db"), "control.sock"))
-	m.must(err, local.SaveJSON(filepath.Join(notes, "process.json"), map[string]any{"vm": "db", "pid": os.Getpid(), "start": start}))
+	m.must(err, local.SaveJSON(filepath.Join(notes, "process.json"), map[string]any{"vm": "db", "pid": os.Getpid(), "start": start, "release": release.Of(program)}))
 	m.serve(l, control.Status{Program: program})
 }
 
@@ -73,23 +73,6 @@ func (m stopped) withServer(n release.Number) {
 		s.Machines = []keyring.Machine{{Machine: client.Machine{Name: "b", Join: l.Addr().String(), Key: theirs.Public()}, Cluster: m.set.Cluster}}
 	}))
 	m.serve(l, map[string]any{"verdict": "known", "standing": splitbrain.PeerState{Release: n}})
-}
-
-// withOldServer plays a server before 0.10, which has only a certificate. That is from this cluster's CA, or from another one.
-func (m stopped) withOldServer(ours bool) {
-	ca, err := certs.NewCA("cluster")
-	m.must(err)
-	m.must(ca.Save(m.PKI("")), ca.SavePair(m.PKI(""), local.HostPair))
-	if !ours {
-		ca, err = certs.NewCA("cluster")
-		m.must(err)
-	}
-	cert, err := ca.Pair("b")
-	m.must(err)
-	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{cert}})
-	m.must(err)
-	m.set.URLs = []string{fmt.Sprint("https://127.0.0.1:", l.Addr().(*net.TCPAddr).Port-2)}
-	m.serve(l, nil)
 }
 
 // A daemon starts beside the neighbouring releases. Otherwise it says which release to install, and ends before its etcd starts.
@@ -110,11 +93,9 @@ func TestReleasesAtStart(t *testing.T) {
 		"a copy too old":          {func(m stopped) { m.withCopy("0.9.0") }, 9, "the running copy of db"},
 		"a copy without version":  {func(m stopped) { m.withCopy("") }, 0, "the running copy of db"},
 		"the previous one":        {prepare: func(m stopped) { m.withServer(release.Oldest) }},
-		"a server of 0.10":        {func(m stopped) { m.withServer(0) }, 10, "b"},
+		"a server of 0.10":        {func(m stopped) { m.withServer(0) }, 0, "b"},
 		"a server too new":        {func(m stopped) { m.withServer(tooNew) }, tooNew, "b"},
-		"a server too old":        {func(m stopped) { m.withOldServer(true) }, 0, "the server at 127.0.0.1"},
-		"an old server's return":  {prepare: func(m stopped) { stored(release.Current)(m); m.withOldServer(true) }},
-		"a stranger":              {prepare: func(m stopped) { m.withOldServer(false) }},
+		"an old server's return":  {prepare: func(m stopped) { stored(release.Current)(m); m.withServer(0) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, err := os.MkdirTemp("", "tdm") // the path of a socket must be short
@@ -174,7 +155,7 @@ func TestJoinWithWrongRelease(t *testing.T) {
 }
 
 // A server that is up with a wrong release is a condition, and gets no new copies. Its heartbeat counts before its record, and
-// the record of a machine that is off only holds back what needs all machines.
+// the record of a machine that is off says nothing.
 func TestWrongReleaseTurnsUp(t *testing.T) {
 	const previous = client.Release(release.Oldest)
 	for name, c := range map[string]struct {
@@ -190,17 +171,13 @@ func TestWrongReleaseTurnsUp(t *testing.T) {
 		"the previous, and is off": {previous, nil, false},
 	} {
 		b := client.Node{Name: "b", Release: c.recorded}
-		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Release: previous}, b}, Alive: map[string]registry.Alive{"a": {}}, Options: client.ClusterOptions{TieBreaker: true}}
-		s.Trust.CA = []byte("of release 0.8")
+		s := &registry.Snapshot{Nodes: []client.Node{{Name: "a", Release: previous}, b}, Alive: map[string]registry.Alive{"a": {}}}
 		if c.alive != nil {
 			s.Alive["b"] = *c.alive
 		}
 		warns := judge.SurveyOf(s, time.Now()).View(nil, nil).Conditions.Has(condition.WrongRelease)
 		if avoided := observe.HostOf(b, s.Alive, observe.HostSeen{}).Unsupported; warns != c.wrong || avoided != c.wrong {
 			t.Errorf("%s: it is a condition: %v; it gets no new copies: %v", name, warns, avoided)
-		}
-		if seen := c.recorded == previous; s.BreaksTies() != seen || s.IsRotationDue() != seen {
-			t.Errorf("%s: the tie-breaker is on: %v; the rotation is due: %v", name, s.BreaksTies(), s.IsRotationDue())
 		}
 	}
 }

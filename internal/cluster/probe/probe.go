@@ -57,10 +57,10 @@ func New(lanTimeout time.Duration) *Prober {
 
 // Copy is a copy of a VM on this host.
 type Copy struct {
-	VM, Token          string
-	Primary, Rehearses bool
-	Status             *control.Status // untrusted, because the guest may have taken the copy over
-	Heard              time.Time       // when it gave its Status
+	VM, Token string
+	Primary   bool
+	Status    *control.Status // untrusted, because the guest may have taken the copy over
+	Heard     time.Time       // when it gave its Status
 }
 
 // LAN is a network as a host sees it.

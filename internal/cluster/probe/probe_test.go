@@ -28,7 +28,7 @@ func TestRehearsalFindings(t *testing.T) {
 		"never worked": {control.Attempt{Age: 1e300}, 0, client.Failed},
 		"mute":         {control.Attempt{Passed: true}, time.Minute, client.Failed},
 	} {
-		p := Copy{Rehearses: true, Heard: now.Add(-c.mute), Status: &control.Status{Rehearsal: &control.Rehearsal{Arbiter: &c.attempt}}}
+		p := Copy{Heard: now.Add(-c.mute), Status: &control.Status{Rehearsal: &control.Rehearsal{Arbiter: &c.attempt}}}
 		if list := findingsOf(p, nil, time.Second, now); len(list) != 1 || list[0].Result != c.want {
 			t.Errorf("%s: %+v", name, list)
 		}

@@ -74,8 +74,6 @@ func (p *Prober) rehearsals(copies []Copy) map[string]registry.Evidence {
 func findingsOf(p Copy, cards []nic.Card, lanTimeout time.Duration, now time.Time) (list []registry.Finding) {
 	r := p.Status.Rehearsal
 	switch {
-	case !p.Rehearses:
-		return nil
 	case r == nil:
 		return []registry.Finding{{Test: client.TestArbiter, Result: client.Pending}}
 	case now.Sub(p.Heard) > staleTime:

@@ -15,7 +15,7 @@ type Evidence struct {
 	Former   bool      `json:"former,omitempty"` // that copy has ended, and a rehearsal had failed
 	Owner    string    `json:"owner,omitempty"`  // the primary's token when the guest was asked
 	Findings []Finding `json:"findings,omitempty"`
-	More     []Finding `json:"more,omitempty"` // the findings that a daemon of release 0.5 would misread
+	More     []Finding `json:"more,omitempty"` // release 0.11 finds checks only here, and addresses only in Findings; read both through All
 
 	// Addresses are where the guest should answer, according to its primary on this host.
 	Addresses []GuestAddress `json:"addresses,omitempty"`
@@ -107,11 +107,9 @@ func (e Evidence) All(yield func(Finding) bool) {
 
 // Find returns the finding of a test, whose Result is empty if there is none. A VM has one service port, whichever segment it is in.
 func (e Evidence) Find(t client.Test, in Segment) Finding {
-	for _, list := range [...][]Finding{e.Findings, e.More} {
-		for at := range list {
-			if f := &list[at]; f.Test == t && (t == client.TestPort || f.Segment() == in) {
-				return *f
-			}
+	for f := range e.All {
+		if f.Test == t && (t == client.TestPort || f.Segment() == in) {
+			return f
 		}
 	}
 	return Finding{}
@@ -119,7 +117,7 @@ func (e Evidence) Find(t client.Test, in Segment) Finding {
 
 // Check returns the finding of the check with a setting, whose Result is empty if there is none.
 func (e Evidence) Check(setting string) Finding {
-	for _, f := range e.More {
+	for f := range e.All {
 		if f.Test == client.TestCheck && f.Setting == setting {
 			return f
 		}

@@ -17,7 +17,7 @@ type Report struct {
 	Evidence map[string]Evidence `json:"evidence,omitempty"` // by VM
 	Checked  time.Time           `json:"checked,omitzero"`   // when Evidence was collected, and Checks were as they are
 	Reflects bool                `json:"reflects,omitempty"` // it has been sending test frames back for some seconds
-	Proves   bool                `json:"proves,omitempty"`   // its daemon keeps the Proof records
+	Proves   bool                `json:"proves,omitempty"`   // always set; only release 0.11 reads it
 
 	Split string `json:"split,omitempty"` // see splitbrain.Decision
 

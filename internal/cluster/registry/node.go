@@ -30,9 +30,9 @@ const CAReplacement = 90 * 24 * time.Hour
 // SealsSecrets reports whether the cluster encrypts its secrets, or has begun to.
 func (t Trust) SealsSecrets() bool { return t.SealKey != "" || t.NextSealKey != "" }
 
-// IsRotationDue reports whether all machines are upgraded, and the rotation that a cluster of release 0.8 or earlier needs is still to come.
+// IsRotationDue reports whether the rotation that a cluster of release 0.8 or earlier needs is still to come.
 func (s *Snapshot) IsRotationDue() bool {
-	return len(s.Trust.CA) > 0 && !s.Trust.SealsSecrets() && len(s.AwaitingUpgrade()) == 0
+	return len(s.Trust.CA) > 0 && !s.Trust.SealsSecrets()
 }
 
 // Alive is a node's report of itself. The record exists while the node renews its lease in etcd.
@@ -44,7 +44,7 @@ type Alive struct {
 	Versions []uint32 `json:"versions"`         // the machine versions that it can run
 	Guests   []string `json:"guests,omitempty"` // architectures whose code it translates
 
-	Release release.Number `json:"release,omitempty"` // of its daemon; 0.10 and earlier name theirs only in client.Node
+	Release release.Number `json:"release,omitempty"` // of its daemon
 
 	HostBoot string `json:"host_boot,omitempty"` // changes when the host boots, but not when only its daemon restarts
 

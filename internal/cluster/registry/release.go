@@ -16,10 +16,6 @@ func RunningRelease(h client.Node, a Alive) release.Number {
 	return cmp.Or(a.Release, release.Number(h.Release))
 }
 
-// AwaitingUpgrade returns the machines that have not been seen with a supported release yet. One that is off counts too, because it
-// may return with the program that it had. Whatever such a program would misunderstand waits until there are none.
-func (s *Snapshot) AwaitingUpgrade() (machines []string) { return s.Before(release.Oldest) }
-
 // Before returns the machines that were last seen with a release before n, whether they are up or not.
 func (s *Snapshot) Before(n release.Number) (machines []string) {
 	for _, h := range s.Nodes {

@@ -10,7 +10,7 @@ import (
 
 // BreaksTies reports whether primaries may reserve their next epoch (Claim.Reserved).
 func (s *Snapshot) BreaksTies() bool {
-	return s.Options.TieBreaker && len(s.AwaitingUpgrade()) == 0 && s.Shape().Servers() == 2
+	return s.Options.TieBreaker && s.Shape().Servers() == 2
 }
 
 // IsPair reports whether the cluster is two servers with a tie-breaker, and no witness.

@@ -96,7 +96,7 @@ type Copy struct {
 	Unasked     bool   `json:"unasked,omitempty"`         // its guest has powered off, and nobody had asked the cluster for that
 	Crash       string `json:"crash,omitempty"`           // why its guest is down
 	PowerOns    uint64 `json:"power_ons,omitempty"`       // it changes with every reset of its guest
-	Rehearses   bool   `json:"rehearses,omitempty"`       // its host reports Evidence of it
+	Rehearses   bool   `json:"rehearses,omitempty"`       // always set; only release 0.11 reads it
 	LinkLimits  bool   `json:"link_limits,omitempty"`     // its guest writes faster than the link carries checkpoints
 	CPU         string `json:"cpu,omitempty"`             // short or starved, if it lacks CPU time
 	CPUKnown    bool   `json:"cpu_known,omitempty"`       // CPU is a verdict; set only while its VM has the warning primary-starved

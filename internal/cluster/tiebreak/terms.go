@@ -29,8 +29,8 @@ type Term struct {
 	Promise Time `json:"promise_ns"` // how long the reservations are neither used nor released
 }
 
-// OldTerm is the fixed term of release 0.9. It applies to what that release has stored: devices without times, and promises without a term.
-var OldTerm = Term{Turn: 16 * Second, Promise: 25 * Second}
+// UntimedTerm is the least term for a device whose test has measured no times, and for a stored promise.
+var UntimedTerm = Term{Turn: 16 * Second, Promise: 25 * Second}
 
 // IsValid reports whether a Term may be granted.
 func (t Term) IsValid() bool { return min(t.Turn, t.Promise) > 0 && max(t.Turn, t.Promise) <= MaxTime }
@@ -85,7 +85,7 @@ func (s *Server) term() Term {
 	agentEnds := s.firstChance() + leeway + cut
 	t := Term{Turn: min(agentEnds+cut, MaxTime), Promise: min(agentEnds+confirm+drift, MaxTime)}
 	if s.sight.Device.Confirms == 0 {
-		return t.atLeast(OldTerm)
+		return t.atLeast(UntimedTerm)
 	}
 	return t
 }

@@ -98,12 +98,12 @@ func New(name string, now Time, m SavedState, used map[string]registry.Claim) *S
 	s.holds, s.used, s.handovers, s.waits = map[string]*hold{}, map[string]registry.Claim{}, map[string]Time{}, map[string]Time{}
 	maps.Copy(s.used, used)
 	s.heard, s.granted, s.got, s.orderUntil, s.offAt = now, m.Granted, m.Got.clone(), m.Order, m.OffAt
-	s.yieldsUntil = now + cmp.Or(m.Granted.Turn, OldTerm.Turn) // the earlier daemon may have answered just before it ended
+	s.yieldsUntil = now + cmp.Or(m.Granted.Turn, UntimedTerm.Turn) // the earlier daemon may have answered just before it ended
 	for _, vm := range sortedKeys(m.Holds) {
 		h := &hold{Hold: m.Holds[vm]}
 		s.holds[vm] = h
 		if h.Promised {
-			h.boundUntil = now + max(m.Granted.Promise, OldTerm.Promise)
+			h.boundUntil = now + max(m.Granted.Promise, UntimedTerm.Promise)
 		}
 	}
 	if s.offAt != 0 {

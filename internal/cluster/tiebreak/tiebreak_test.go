@@ -163,7 +163,7 @@ func TestOrderUnderWay(t *testing.T) {
 		}
 		b.cut, b.sight.Copies = false, b.sight.Copies[1:] // the primary has ended, so its reservation is due to be released
 		b.run(Second)
-		_, promises := b.Promise(b.now, OldTerm)
+		_, promises := b.Promise(b.now, UntimedTerm)
 		_, releases := b.did(Release)
 		if waives := b.Waive(b.now, "y"); promises || waives || releases || b.MayHandOver("other") {
 			t.Errorf("during the order, it promises: %v, waives: %v, releases: %v", promises, waives, releases)
@@ -241,7 +241,7 @@ func TestLateAnswers(t *testing.T) {
 		t.Error("an earlier waiver has ended a promise")
 	}
 	b.Waive(b.now, "y")
-	b.Done(b.now+1, Action{Kind: AskPromise, At: b.now - 1}, Outcome{Promise: Promise{OldTerm, map[string]registry.Claim{"y": theirs}}})
+	b.Done(b.now+1, Action{Kind: AskPromise, At: b.now - 1}, Outcome{Promise: Promise{UntimedTerm, map[string]registry.Claim{"y": theirs}}})
 	if _, relies := b.got.Covers["y"]; relies {
 		t.Error("the server relies on a promise that it has waived")
 	}

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"slices"
@@ -139,7 +140,7 @@ func (l *Link) welcome(t *net.TCPConn) error {
 	} else if v := verdictOf(err); v != comeIn {
 		v.send(c.tls)
 	} else if errors.As(err, new(*release.Mismatch)) {
-		turnAway(c.tls)
+		_, _ = io.Copy(io.Discard, c.tls) // until the dialer hangs up, so that no reset overtakes our release
 	}
 	t.Close()
 	return explainHandshake(err)
@@ -269,10 +270,8 @@ func (l *Link) introduce(ctx context.Context, c *conn, self world.Peer) error {
 	// In TLS 1.3 the client is ready before the server has seen its certificate, so
 	// the answer may be an alert. It tells more than a failed write does.
 	sendRelease(c.tls)
-	if c.tls.ConnectionState().NegotiatedProtocol != protocolTooOld { // such a primary would take the greeting for a backup
-		_ = greeting{id: l.id, port: port}.send(c.tls) // the connection is refused in any case
-		_ = sendIntroduction(c.tls, self)
-	}
+	_ = greeting{id: l.id, port: port}.send(c.tls)
+	_ = sendIntroduction(c.tls, self)
 	if err := checkRelease(c.tls); err != nil {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"slices"
 	"time"
 
 	"tandem/internal/base/release"
@@ -140,7 +139,7 @@ func (l *Link) tlsConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion:                  tls.VersionTLS13,
 		Certificates:                []tls.Certificate{p.own},
-		NextProtos:                  protocols,
+		NextProtos:                  []string{protocol},
 		ClientAuth:                  tls.RequireAnyClientCert,
 		InsecureSkipVerify:          true, // VerifyConnection does it
 		VerifyConnection:            p.verify,
@@ -165,7 +164,7 @@ func (p *papers) verify(state tls.ConnectionState) error {
 	if err != nil {
 		return &certificateError{leaf.Subject.String(), err}
 	}
-	if !slices.Contains(protocols, state.NegotiatedProtocol) {
+	if state.NegotiatedProtocol != protocol {
 		return errors.New("the peer is not a tandem replica: it negotiated another protocol over TLS")
 	}
 	return nil
@@ -205,7 +204,7 @@ func explainHandshake(err error) error {
 		return refusal{err}
 	case errors.As(err, &op) && op.Op == "remote error":
 		return refusal{fmt.Errorf("the peer refuses this copy's certificate or TLS settings: %w; "+
-			"both replicas' certificates must be issued by this VM's CA and be valid now", err)}
+			"both replicas' certificates must be issued by this VM's CA and be valid now, and their releases must be neighbours", err)}
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return errors.New("the other side does not speak TLS; is this the address of the logging channel?")
 	case err == io.EOF, errors.Is(err, io.ErrUnexpectedEOF):

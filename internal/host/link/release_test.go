@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
-	"io"
 	"net/netip"
 	"strings"
 	"testing"
@@ -19,30 +18,23 @@ import (
 // otherRelease is how a copy of some release begins a connection.
 type otherRelease struct {
 	number release.Number
-	offers []string
 }
 
 var otherReleases = map[string]otherRelease{
-	"only pairs":   {0, []string{"tandem-channel"}},
-	"level 5":      {0, []string{"tandem-channel/5", "tandem-channel/4", "tandem-channel/3", "tandem-channel/2", "tandem-channel"}},
-	"0.10":         {10, []string{"tandem-channel/6", "tandem-channel/5", "tandem-channel"}},
-	"too old":      {release.Current - 2, protocols},
-	"the next one": {release.Current + 1, protocols},
-	"too new":      {release.Current + 2, protocols},
+	"too old":      {release.Current - 2},
+	"the next one": {release.Current + 1},
+	"too new":      {release.Current + 2},
 }
 
 func (o otherRelease) tlsConfig(t *testing.T, ca *certs.CA) *tls.Config {
-	return &tls.Config{Certificates: []tls.Certificate{config(t, ca).Certificate}, NextProtos: o.offers, InsecureSkipVerify: true}
+	return &tls.Config{Certificates: []tls.Certificate{config(t, ca).Certificate}, NextProtos: []string{protocol}, InsecureSkipVerify: true}
 }
 
-// begin makes the handshake, and exchanges the numbers if the protocol has them.
+// begin makes the handshake, and exchanges the numbers.
 func (o otherRelease) begin(t *testing.T, c *tls.Conn) {
 	t.Cleanup(func() { c.Close() })
 	if err := c.Handshake(); err != nil {
 		t.Fatal(err)
-	}
-	if c.ConnectionState().NegotiatedProtocol != protocol {
-		return
 	}
 	var n uint16
 	err := errors.Join(binary.Write(c, binary.BigEndian, uint16(o.number)), binary.Read(c, binary.BigEndian, &n))
@@ -51,7 +43,7 @@ func (o otherRelease) begin(t *testing.T, c *tls.Conn) {
 	}
 }
 
-// A listener admits the neighbouring releases. For any other it says which release to install, sends no TLS alert, and stays open.
+// A listener admits the neighbouring releases. For any other it says which release to install, and stays open.
 func TestListenerMeetsRelease(t *testing.T) {
 	ca := newCA(t)
 	for name, o := range otherReleases {
@@ -63,16 +55,13 @@ func TestListenerMeetsRelease(t *testing.T) {
 			}
 			o.begin(t, c)
 			var v verdict
-			err = errors.Join(greeting{port: 9}.send(c), sendIntroduction(c, world.Peer{}), v.receive(c))
+			err = errors.Join(greeting{port: 9}.send(c), sendIntroduction(c, world.Peer{}))
 			if o.number.Supported() {
-				if err != nil || v != comeIn {
+				if err := errors.Join(err, v.receive(c)); err != nil || v != comeIn {
 					t.Fatal(v, err)
 				}
 				listener.want(world.Connected)
 				return
-			}
-			if err == nil || !strings.Contains(err.Error(), "the same tandem release") {
-				t.Errorf("the dialer reads: %v", err)
 			}
 			c.Close()
 			listener.log.await(t, release.Check("the other copy", o.number).Error())
@@ -81,7 +70,7 @@ func TestListenerMeetsRelease(t *testing.T) {
 	}
 }
 
-// A dialer joins the neighbouring releases. For any other it says which release to install, and an old primary gets no greeting.
+// A dialer joins the neighbouring releases. For any other it says which release to install.
 func TestDialerMeetsRelease(t *testing.T) {
 	ca := newCA(t)
 	for name, o := range otherReleases {
@@ -109,9 +98,6 @@ func TestDialerMeetsRelease(t *testing.T) {
 			var m *release.Mismatch
 			if err := dialer.want(world.Refused).Err; !errors.As(err, &m) || m.Release != o.number || strings.Contains(err.Error(), "certificate") {
 				t.Error(err)
-			}
-			if sent, _ := io.ReadAll(c); o.number == 0 && len(sent) > 0 {
-				t.Errorf("the old primary has got %q", sent)
 			}
 		})
 	}

@@ -41,7 +41,7 @@ func change(ctx context.Context, url string, c wire.Change) error {
 	c.Export = t.export
 	s, err := reach(ctx, t, func(s *session) error { return s.tell(wire.OptExport, c.Append(nil)) })
 	if no := (*refusedError)(nil); errors.As(err, &no) && no.kind == wire.RepErrUnsup {
-		err = errors.New("the server is an older tandem store or another NBD server: create, resize or remove the disk on the server itself")
+		err = errors.New("the server is not a tandem store: create, resize or remove the disk on the server itself")
 	}
 	if err != nil {
 		return fmt.Errorf("disk %s: %w", url, err)

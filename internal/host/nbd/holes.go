@@ -33,7 +33,7 @@ type Holes struct {
 }
 
 // Holes connects again to what the disk reads, as a reader, until ctx ends. It fails if the
-// server has no block status, as older stores do not.
+// server has no block status.
 func (d *Disk) Holes(ctx context.Context) (*Holes, error) {
 	if d.target.old {
 		return nil, errors.New("the server does not support block status queries")

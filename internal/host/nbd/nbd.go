@@ -28,7 +28,7 @@
 // # Why does block status use a second NBD connection?
 //
 // It needs structured replies, which also change the replies to reads. A separate connection leaves the guest's data
-// path unchanged, and an older store simply refuses the option.
+// path unchanged, and a server without block status simply refuses the option.
 package nbd
 
 import (
@@ -528,7 +528,7 @@ func (o *op) status(code uint32) event.DiskStatus {
 	switch {
 	case code == 0:
 		return event.DiskOK
-	case code == wire.ENOTSUP, code == wire.EINVAL && (o.req.Op == event.DiskGrow || o.req.Op == event.DiskFreeze): // an older store
+	case code == wire.ENOTSUP, code == wire.EINVAL && (o.req.Op == event.DiskGrow || o.req.Op == event.DiskFreeze): // the store refuses it, and no drive has failed
 		return event.DiskUnsupported
 	}
 	return event.DiskIOError

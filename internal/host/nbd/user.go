@@ -20,7 +20,7 @@ type Owner struct {
 	Epoch uint64 // the newest that has had the disk
 }
 
-// Owner is what the store said when the disk was opened; nothing is known of an older one's.
+// Owner is what the store said when the disk was opened; it is empty for other servers.
 func (d *Disk) Owner() Owner { return d.owner }
 
 // Free says that the VM to which a store keeps a disk, as it was seen, is gone for good: the
@@ -40,7 +40,7 @@ func InUse(err error) bool {
 	return errors.As(err, &no) && no.kind == wire.RepErrPolicy && bytes.Contains(no.text, []byte(" is in use by "))
 }
 
-// free sends an option that frees a disk. remedy is for a store that does not know the option.
+// free sends an option that frees a disk. remedy is for a server that does not know the option.
 func free(ctx context.Context, url string, from wire.User, option uint32, remedy string) error {
 	t, err := parseURL(url)
 	if err != nil {
@@ -50,7 +50,7 @@ func free(ctx context.Context, url string, from wire.User, option uint32, remedy
 		return s.tell(option, wire.Free{From: from, Export: t.export}.Append(nil))
 	})
 	if no := (*refusedError)(nil); errors.As(err, &no) && no.kind == wire.RepErrUnsup {
-		err = errors.New("the server is an older tandem store or another NBD server: " + remedy)
+		err = errors.New("the server is not a tandem store: " + remedy)
 	}
 	if err != nil {
 		return fmt.Errorf("disk %s: %w", url, err)

@@ -39,7 +39,7 @@ func dataOf(from Source) (list extents, err error) {
 	size := from.Size()
 	if remote, ok := from.(*Remote); ok {
 		holes, err := remote.Holes(remote.ctx)
-		if err != nil { // An older store has no block status. Any other failure shows when the disk is read.
+		if err != nil { // Not every NBD server has block status. Any other failure shows when the disk is read.
 			return extents{{0, size}}, nil
 		}
 		defer holes.Close()

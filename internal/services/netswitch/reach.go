@@ -61,7 +61,7 @@ func ask(c net.Conn, message []byte) (a answer, err error) {
 	}
 	a, err = parseAnswer(b[1:])
 	if err == nil && a.status != statusDone {
-		err = reachRefusal(a.reason)
+		err = errors.New(a.reason)
 	}
 	return a, err
 }

@@ -50,7 +50,7 @@ func loseTheOnlyVoter(t *testing.T) emergency {
 
 func (c emergency) paired() {
 	c.T.Helper()
-	c.Until("db has a backup", 5*time.Minute, func() bool { return c.VM("b", "db").IsPaired() })
+	c.Until("db has a backup", 5*time.Minute, func() bool { return c.VM("b", "db").Paired })
 }
 
 // reunite switches a on beside a client of the VM on b. That client loses nothing, and the newer disk of a is set aside.

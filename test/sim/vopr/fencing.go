@@ -355,7 +355,7 @@ func (p *pair) cutForAWhile(h *host) {
 	}
 	c.calm = true
 	c.w.Run(pause) // a VM that is served at first may still lose its server
-	p.awaitService(max(pause, tiebreak.OldTerm.Promise), c.vms, nil)
+	p.awaitService(max(pause, tiebreak.UntimedTerm.Promise), c.vms, nil)
 }
 
 func (p *pair) restartDaemon(h *host) {

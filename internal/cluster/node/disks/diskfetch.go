@@ -26,7 +26,7 @@ import (
 func (sg *Storage) FetchDisks(ctx context.Context, name string, set diskSet) (struct{}, error) {
 	_, s, v, err := sg.records.LoadVM(ctx, name)
 	if err != nil {
-		return struct{}{}, api.Refuse("%v", err) // Release 0.10 takes "not found" to mean that this daemon is too old.
+		return struct{}{}, err
 	}
 	disks, _ := set.idle(s, v)
 	need := registry.Need{Host: sg.records.Self(), Disks: s.Storage[set.From].VMs[name].Used(disks)}

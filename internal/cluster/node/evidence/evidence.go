@@ -85,7 +85,7 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 	replicas := ec.table.Replicas()
 	var copies []probe.Copy
 	for _, p := range replicas {
-		copies = append(copies, probe.Copy{VM: p.VM, Token: p.Token, Primary: p.Status.Role == observe.RolePrimary, Rehearses: p.Rehearses, Status: &p.Status, Heard: p.Heard})
+		copies = append(copies, probe.Copy{VM: p.VM, Token: p.Token, Primary: p.Status.Role == observe.RolePrimary, Status: &p.Status, Heard: p.Heard})
 	}
 	ec.mu.Lock()
 	all, questions := ec.prober.Step(ec.records.Self(), ec.records.Last(), copies, now)

@@ -135,7 +135,7 @@ func (ec *Collector) watchPulses(s *registry.Snapshot, self, partner client.Node
 		ec.health.MissesPulses.Store(true)
 	case !up, ec.health.Current() == nil, ec.pulseDue.IsZero():
 		ec.pulseDue = now.Add(pulsesLostAfter)
-	case now.After(ec.pulseDue) && len(partner.PulseAddresses) > 0: // a daemon of release 0.10 has none
+	case now.After(ec.pulseDue):
 		ec.health.MissesPulses.Store(true)
 	}
 }

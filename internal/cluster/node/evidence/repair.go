@@ -58,7 +58,7 @@ func (ec *Collector) repair(ctx context.Context, replicas []processes.Replica, n
 		}
 		primaryElsewhere := ec.records.Trouble() == nil && v.Primary != nil && v.Primary.Node != ec.records.Self()
 		following := primaryElsewhere && p.Status.State == control.Replaying
-		if following && p.Rehearses && now.Sub(p.Heard) > silentTime {
+		if following && now.Sub(p.Heard) > silentTime {
 			ec.replace(ctx, p, "it no longer answers at its control socket", now)
 		}
 	}

@@ -25,8 +25,6 @@ import (
 )
 
 const (
-	// oldSwitchEvery spares the log of a switch that writes a line for each check.
-	oldSwitchEvery = 10 * time.Second
 	// keptRecoveries bounds the outages that a host remembers while etcd is unavailable.
 	keptRecoveries = 100
 
@@ -39,14 +37,13 @@ type outcome struct {
 	troubles map[string]string // by subject; empty for those that passed
 	space    registry.Space    // of a store; zero if the store does not report it
 	store    *nbd.Condition    // nil unless a store has answered
-	again    time.Duration     // when to check again
 }
 
 // check tries a store or a switch once.
 func check(ctx context.Context, t judge.Target) outcome {
 	ctx, cancel := context.WithTimeout(ctx, judge.CheckTime)
 	defer cancel()
-	troubles, space, again := map[string]string{}, registry.Space{}, judge.CheckEvery
+	troubles, space := map[string]string{}, registry.Space{}
 	var store *nbd.Condition
 	var err error
 	switch t.Kind {
@@ -65,14 +62,10 @@ func check(ctx context.Context, t judge.Target) outcome {
 			}
 		}
 	case client.KindSwitch:
-		var logged bool
-		logged, err = netswitch.Ping(ctx, t.Address)
-		if logged {
-			again = oldSwitchEvery
-		}
+		err = netswitch.Ping(ctx, t.Address)
 	}
 	troubles[client.Subject(t.Kind, t.Name)] = TroubleOf(errors.Join(ctx.Err(), err), err != nil)
-	return outcome{troubles, space, store, again}
+	return outcome{troubles, space, store}
 }
 
 // TroubleOf turns the error of a failed check into one short line. A server may have written part of it.
@@ -214,7 +207,7 @@ func (ch *checker) run(ctx context.Context, key string, t judge.Target, began ti
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	delete(ch.running, key)
-	ch.due[key] = began.Add(found.again)
+	ch.due[key] = began.Add(judge.CheckEvery)
 	if found.store != nil {
 		ch.stores[t.Name] = *found.store
 	}

@@ -116,7 +116,7 @@ func TestChecks(t *testing.T) {
 		for _, each := range targets {
 			found := check(t.Context(), each)
 			for subject, trouble := range found.troubles {
-				if trouble != "" || found.again != judge.CheckEvery {
+				if trouble != "" {
 					list = append(list, subject)
 				}
 			}

@@ -333,7 +333,7 @@ func (hm *Monitor) IsWhole() bool {
 	v := hm.View.Load()
 	lacksBackup := func(i client.VMInfo) bool {
 		runs := i.Power && !i.Off()
-		return runs && i.FT && !i.IsPaired()
+		return runs && i.FT && !i.Paired
 	}
 	return v != nil && !slices.ContainsFunc(v.Components, client.Component.Failed) && !slices.ContainsFunc(v.VMs, lacksBackup)
 }

@@ -5,10 +5,8 @@ package hosts
 import (
 	"cmp"
 	"context"
-	"strings"
 
 	"tandem/client"
-	"tandem/internal/base/release"
 	"tandem/internal/cluster/api"
 )
 
@@ -29,12 +27,8 @@ func (hs *Hosts) ChangeOptions(ctx context.Context, q client.OptionsChange) (cli
 	}
 	o := s.Options
 	o.TieBreaker, o.MeteredWitness = *cmp.Or(q.TieBreaker, &o.TieBreaker), *cmp.Or(q.MeteredWitness, &o.MeteredWitness)
-	switch machines := s.AwaitingUpgrade(); {
-	case o == client.ClusterOptions{}:
-	case !hs.records.Settings().Embedded:
+	if o != (client.ClusterOptions{}) && !hs.records.Settings().Embedded {
 		return o, api.Refuse("this cluster uses an external etcd, so it needs neither a witness nor a tie-breaker")
-	case len(machines) > 0:
-		return o, api.Refuse("%s last ran a release before %v: finish the upgrade first", strings.Join(machines, " and "), release.Oldest)
 	}
 	return o, c.SaveOptions(ctx, s, o)
 }

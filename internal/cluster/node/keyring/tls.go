@@ -45,14 +45,6 @@ func KeyOf(s *tls.ConnectionState) string {
 	return hex.EncodeToString(key)
 }
 
-// OtherKeyError says that whoever has a machine's address has shown a certificate without that machine's key.
-type OtherKeyError struct {
-	Name string
-	Leaf *x509.Certificate
-}
-
-func (e OtherKeyError) Error() string { return "another machine has the address of " + e.Name }
-
 // Post sends a request to a server, after checking that the machine at its address has its key. A refusal is a client.Failure.
 func (k *Keyring) Post(ctx context.Context, to client.Machine, route string, in, out any) error {
 	conf, err := k.TLS()
@@ -62,7 +54,7 @@ func (k *Keyring) Post(ctx context.Context, to client.Machine, route string, in,
 	conf.ServerName, conf.InsecureSkipVerify = ServerName, true // the key is pinned instead
 	conf.VerifyConnection = func(s tls.ConnectionState) error {
 		if to.Key == "" || KeyOf(&s) != to.Key {
-			return OtherKeyError{to.Name, s.PeerCertificates[0]}
+			return errors.New("another machine has the address of " + to.Name)
 		}
 		return nil
 	}

@@ -179,7 +179,11 @@ func (s *Settings) Share(state string) error {
 		name string
 	}{{&cfg.CA, "ca.pem"}, {&cfg.Cert, HostPair + ".pem"}, {&cfg.Key, HostPair + ".key"}}
 	if s.Embedded {
-		copied, cfg.Cert, cfg.Key = copied[:1], sharedKey(state).Cert(), sharedKey(state).Key()
+		copied, cfg.Cert, cfg.Key = copied[:1], "", ""
+		stale := etcd.KeyPair(filepath.Join(state, arbiterDir, HostPair)) // up to release 0.11, it reached the claims of all VMs
+		if err := errors.Join(os.RemoveAll(stale.Cert()), os.RemoveAll(stale.Key())); err != nil {
+			return err
+		}
 	}
 	for _, f := range copied {
 		if *f.path == "" {

@@ -24,12 +24,6 @@ func (lh *Host) VMKey(vm string) etcd.KeyPair {
 	return etcd.KeyPair(filepath.Join(lh.Run, keysDir, vm, "etcd"))
 }
 
-// sharedKey reaches the claims of all VMs. It serves replicas that were started by hand or by release 0.8 and earlier,
-// which expect a copy of the host's key at this path. A VM with its own user ID can't read it.
-func sharedKey(state string) etcd.KeyPair {
-	return etcd.KeyPair(filepath.Join(state, arbiterDir, HostPair))
-}
-
 // IssueVMKey makes a new key for a replica that is about to start.
 func (lh *Host) IssueVMKey(vm string, owner *Account) error {
 	lh.keysMu.Lock()
@@ -60,7 +54,7 @@ func (lh *Host) RenewVMKeys(set *Settings) error {
 		vm := dir.Name()
 		err = errors.Join(err, lh.renewKey(lh.VMKey(vm), vm, lh.Account.OwnerOf(lh.VMKey(vm).Key())))
 	}
-	return errors.Join(err, lh.renewKey(sharedKey(lh.State), etcd.AnyVM, lh.Account))
+	return err
 }
 
 // renewKey makes sure that a VM's certificate has the CA and the dates of the host's. So etcd accepts it whenever it

@@ -61,7 +61,7 @@ func (ro *Rotation) reseal(ctx context.Context, c *etcd.Client, s *registry.Snap
 	return nil
 }
 
-// upgradeGrace keeps the restarts of etcd out of the upgrade itself, and leaves time to go back to the older release.
+// upgradeGrace keeps the restarts of etcd out of the upgrade itself.
 const upgradeGrace = 10 * time.Minute
 
 // finishUpgrade starts the first rotation after an upgrade.
@@ -72,8 +72,7 @@ func (ro *Rotation) finishUpgrade(ctx context.Context, c *etcd.Client, s *regist
 		return nil
 	}
 	if ro.upgraded.IsZero() && ro.records.Self() == slices.Min(slices.Collect(maps.Keys(s.Servers()))) {
-		ro.records.Event(ctx, c, "", records.KindRotation, 0, "all machines are upgraded, so the cluster replaces its CA in ten minutes. Releases before 0.9 can't join after that: "+
-			"to keep the way back open, stop the daemon of one machine")
+		ro.records.Event(ctx, c, "", records.KindRotation, 0, "all machines are upgraded, so the cluster replaces its CA in ten minutes")
 	}
 	ro.upgraded = cmp.Or(ro.upgraded, time.Now())
 	if time.Since(ro.upgraded) < upgradeGrace {

@@ -34,8 +34,8 @@ import (
 //  4. The members of etcd restart one after another, and then trust only the new CA.
 //  5. Each VM gets a new CA for its channel.
 //
-// A host that was down meanwhile gets a new certificate from any server that knows its machine key (rejoin.go). A server of an
-// earlier release needs a quorum for that, and recognizes it by the certificate in its record (catchup.go).
+// A host that was down meanwhile gets a new certificate from any server that knows its machine key (recertify.go). If none
+// does, a server with a quorum recognizes it by the certificate in its record (catchup.go).
 
 // Rotation replaces the cluster's CA, and keeps this host's certificates in step with the CA.
 type Rotation struct {
@@ -205,16 +205,11 @@ func (ro *Rotation) Rotate(ctx context.Context, c *etcd.Client, s *registry.Snap
 		was.CA, was.Vouched = certs.Encode(cas[1:]...), certs.Encode(chain[min(len(chain), 1):]...)
 		old, err = ro.keys.authority(was)
 	}
-	t := registry.Trust{Round: was.Round + 1, Since: time.Now().UTC(), SealKey: was.SealKey}
-	var next *certs.CA
-	if name := fmt.Sprintf("tandem cluster %s, CA %d", ro.records.Settings().Cluster, t.Round); was.SealsSecrets() || len(s.AwaitingUpgrade()) == 0 {
-		next, t.NextSealKey, err = ro.keys.newStrictCA(name)
-	} else {
-		next, err = certs.NewCA(name)
-	}
+	next, sealKey, err := ro.keys.newStrictCA(fmt.Sprintf("tandem cluster %s, CA %d", ro.records.Settings().Cluster, was.Round+1))
 	if err != nil {
 		return err
 	}
+	t := registry.Trust{Round: was.Round + 1, Since: time.Now().UTC(), SealKey: was.SealKey, NextSealKey: sealKey}
 	vouched, err := old.Vouch(next)
 	if err != nil {
 		return err
@@ -230,9 +225,6 @@ func (ro *Rotation) Rotate(ctx context.Context, c *etcd.Client, s *registry.Snap
 	text := fmt.Sprintf("the cluster gets a new CA, its number %d", t.Round)
 	if len(excluded) > 0 {
 		text += ", which shuts out " + strings.Join(excluded, " and ")
-	}
-	if t.SealsSecrets() && !was.SealsSecrets() {
-		text += ". Releases before 0.9 can no longer join"
 	}
 	if err := c.SaveTrust(ctx, s, t, excluded...); err != nil {
 		return err

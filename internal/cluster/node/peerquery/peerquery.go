@@ -6,7 +6,6 @@
 package peerquery
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -194,8 +193,7 @@ func (c *Caller) ReleaseOf(ctx context.Context, to client.Machine) (release.Numb
 	if a.Verdict != known {
 		return 0, errUnknown
 	}
-	const unnamed = 10 // the first release with a peer query did not name itself there
-	return cmp.Or(a.PeerState.Release, unnamed), nil
+	return a.PeerState.Release, nil
 }
 
 // Answer serves Route.

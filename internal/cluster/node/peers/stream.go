@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/api"
 )
 
 // stallTime is how long a transfer may go without a byte before it is given up.
@@ -95,9 +93,6 @@ func (ps *Peers) OpenPeerStream(ctx context.Context, peer client.Node, path stri
 		return stallGuard{resp.Body, peer.Name}, nil
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound && !slices.Contains(resp.Header["Content-Type"], "application/json") {
-		return nil, api.Refuse("%s has the snapshot, but its tandem is too old to send it: upgrade %s first", peer.Name, peer.Name)
-	}
 	return nil, client.Problem(resp)
 }
 

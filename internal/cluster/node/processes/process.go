@@ -49,7 +49,7 @@ type process struct {
 	Made    time.Time `json:"made,omitzero"` // when its VM was created
 	// Release is that of its program. Daemons before 0.11 did not note it.
 	Release release.Number `json:"release,omitempty"`
-	// Rehearses says that it was started with --rehearse.
+	// Rehearses is always set, because a daemon of release 0.11 that adopts the process reads it.
 	Rehearses bool `json:"rehearses,omitempty"`
 	// Timeout is the one that it was started with. Daemons whose copies could not change it did not set it.
 	Timeout time.Duration `json:"timeout_ns,omitempty"`
@@ -119,19 +119,11 @@ func (tb *Table) leftProcesses() (left []*process) {
 	return left
 }
 
-// CheckReleases fails if a running copy is too old or too new to be adopted. Release 0.10 has adopted copies of any age, so a copy
-// without a noted release is asked. One that does not answer passes, because it may only be starting or ending.
+// CheckReleases fails if a running copy is too old or too new to be adopted.
 func (tb *Table) CheckReleases() error {
 	for _, p := range tb.leftProcesses() {
 		if !tb.exists(p) {
 			continue
-		}
-		if p.Release == 0 {
-			status, err := p.client.Status()
-			if err != nil {
-				continue
-			}
-			p.Release = release.Of(status.Program)
 		}
 		if err := release.Check("the running copy of "+p.VM, p.Release); err != nil {
 			return fmt.Errorf("%w; with that release, replace the copy by a migration", err)
@@ -274,7 +266,7 @@ func (p *process) copyRecord() registry.Copy {
 	c := ReportOf(p.status)
 	c.Token, c.Role, c.Epoch, c.Address, c.PID, c.Alive = p.Token, p.Role, p.Epoch, p.Address, p.PID, p.alive
 	c.Regrouping = regrouping(p.status)
-	c.Resynced, c.ResyncLeft, c.Rehearses = p.resynced, p.resyncLeft, p.Rehearses
+	c.Resynced, c.ResyncLeft, c.Rehearses = p.resynced, p.resyncLeft, true
 	c.LinkLimits, c.Survived = p.status.LinkLimits(), p.survived
 	c.Timeout = cmp.Or(p.status.Timers.Timeout, p.Timeout)
 	c.CPU, c.Agent = string(p.supply), p.status.Agent
@@ -447,7 +439,7 @@ func sameVerification(a, b control.Status) bool {
 
 // outlived reports whether a process is a copy of a deleted VM whose name another one has now.
 func (p *process) outlived(s *registry.Snapshot) bool {
-	if s == nil || p.Made.IsZero() { // an older daemon has started it
+	if s == nil {
 		return false
 	}
 	v, exists := s.VM(p.VM)

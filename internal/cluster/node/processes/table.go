@@ -68,7 +68,6 @@ type Replica struct {
 	PID                int
 	Status             control.Status
 	Client             *control.Client
-	Rehearses          bool
 	Heard              time.Time // when it gave its Status
 
 	dir string
@@ -84,7 +83,7 @@ func (tb *Table) ReplicaOf(vm string) (Replica, bool) {
 	if p == nil || !p.alive {
 		return Replica{}, false
 	}
-	return Replica{p.VM, p.Token, p.Address, p.PID, p.status, p.client, p.Rehearses, p.heard, p.dir}, true
+	return Replica{p.VM, p.Token, p.Address, p.PID, p.status, p.client, p.heard, p.dir}, true
 }
 
 // Exclusively runs work that starts replicas, or that replaces the files of their disks. No two such calls overlap.

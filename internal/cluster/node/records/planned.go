@@ -19,7 +19,7 @@ import (
 // testTime is how long a request to test a failover stands. It ends sooner with its epoch, unless the daemon died before it killed the primary.
 const testTime = 2 * time.Minute
 
-// IsFailure reports whether an event is a takeover that nobody has asked for. Release 0.10 does not mark a handover as planned.
+// IsFailure reports whether an event is a takeover that nobody has asked for. A handover counts as asked for before it is marked as planned.
 func IsFailure(e client.Event) bool {
 	return e.To == control.Live && !e.Planned && e.Cause != string(ft.HandedOver)
 }

@@ -4,12 +4,9 @@ package relay
 
 import (
 	"context"
-	"errors"
 	"net"
-	"net/http"
 	"net/url"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/processes"
 )
@@ -27,9 +24,6 @@ func (rl *Relay) Recording(ctx context.Context, vm string, query url.Values) (ne
 		return nil, err
 	}
 	conn, err := rl.openStream(ctx, vm, "recording", query, rl.table.RecordingHere)
-	if refusal, ok := errors.AsType[client.UpgradeError](err); ok && refusal.Status == http.StatusNotFound { // that daemon lacks the route
-		return nil, api.Failf(http.StatusConflict, "the primary's host runs a release of tandem that cannot record: upgrade that host, or move the VM")
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -76,16 +76,9 @@ func (ct *Catalog) DropByName(ctx context.Context, vm, name string) error {
 	return ct.DropSnapshot(ctx, vm, at)
 }
 
-// DeleteHere removes this host's copy at another host's request. It marks the snapshot too, because an older daemon does not.
-func (ct *Catalog) DeleteHere(ctx context.Context, vm, name string) (struct{}, error) {
+// DeleteHere removes this host's copy at another host's request. That host has marked the snapshot.
+func (ct *Catalog) DeleteHere(_ context.Context, vm, name string) (struct{}, error) {
 	if err := checkNames(vm, name); err != nil {
-		return struct{}{}, err
-	}
-	c, err := ct.records.Connected()
-	if err == nil {
-		err = c.SaveSnapshotMark(ctx, registry.SnapshotMark{VM: vm, Snapshot: name})
-	}
-	if err != nil {
 		return struct{}{}, err
 	}
 	if err := ct.removeSnapshot(vm, name); err != nil {

@@ -10,7 +10,7 @@ const tests = { frames: "test frames", disk: "flushed write", arbiter: "write to
 
 const age = (time) => time && h("span", { class: "age" }, ago(Date.now() - Date.parse(time)));
 
-// hasAnswers is false for a VM that is off on purpose, and if the daemon is of an older release.
+// hasAnswers is false for a VM that is off on purpose.
 export const hasAnswers = (v) => !!v.guest_answers && v.power && v.primary?.state !== "powered off";
 
 function verdict(v, question) {

@@ -3,7 +3,7 @@
 package wire
 
 // What tandem's clients and store say to each other of who uses a disk. Other servers are
-// never told, and an older store answers that it doesn't know the option.
+// never told.
 const (
 	// OptUser says for which VM the client opens the export that it chooses next. Its data
 	// are a User.
