@@ -22,7 +22,7 @@ type DiskChange struct {
 const maxDiskChanges = 64
 
 // NoteDiskChange adds a change to the VM's history.
-func (v *VM) NoteDiskChange(c DiskChange) {
+func (v *VMRecord) NoteDiskChange(c DiskChange) {
 	for _, earlier := range slices.Backward(v.DiskChanges) {
 		if c.Returned && earlier.Old == c.New {
 			c.Returned = earlier.New == "" // what a move has left behind is a different disk
@@ -31,25 +31,4 @@ func (v *VM) NoteDiskChange(c DiskChange) {
 	}
 	kept := v.DiskChanges[max(0, len(v.DiskChanges)-maxDiskChanges+1):]
 	v.DiskChanges = append(slices.Clone(kept), c)
-}
-
-// DiskAt returns the slot and the address that the disk in a slot had at an earlier time. It
-// reports false if the drive is empty, or if the disk was not attached at that time.
-func (v VM) DiskAt(slot int, t time.Time) (was int, address string, attached bool) {
-	address = v.Spec.Disks[slot].Address()
-	attached = address != EmptyDrive
-	for _, c := range slices.Backward(v.DiskChanges) {
-		switch {
-		case !c.At.After(t):
-		case c.New == address && c.Old != "":
-			address = c.Old
-		case c.New == address && !c.Returned:
-			return 0, "", false
-		case c.New == address:
-			attached = false
-		case c.Old == address && c.New == "":
-			slot, attached = c.Slot, true
-		}
-	}
-	return slot, address, attached
 }

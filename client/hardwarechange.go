@@ -5,6 +5,7 @@ package client
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // HardwareChange is a change of a VM that can be made while it runs. It is stored in the VM's record before anything else
@@ -54,7 +55,8 @@ func (c HardwareChange) SwapsDisk() bool { return c.Kind == ChangeAttach || c.Ki
 func (c HardwareChange) String() string {
 	switch c.Kind {
 	case ChangeAttach:
-		return fmt.Sprintf("attach disk %d %s", c.Slot, c.Disk.Address())
+		address, _, _ := strings.Cut(string(c.Disk), ",")
+		return fmt.Sprintf("attach disk %d %s", c.Slot, address)
 	case ChangeDetach:
 		return fmt.Sprintf("detach disk %d", c.Slot)
 	case ChangeResize:
@@ -79,7 +81,7 @@ func (c HardwareChange) String() string {
 const keptChanges = 8
 
 // PendingChange returns the change that is being made. There is at most one.
-func (v VM) PendingChange() (HardwareChange, bool) {
+func (v VMRecord) PendingChange() (HardwareChange, bool) {
 	if n := len(v.HardwareChanges); n > 0 && !v.HardwareChanges[n-1].Ended() {
 		return v.HardwareChanges[n-1], true
 	}
@@ -87,15 +89,7 @@ func (v VM) PendingChange() (HardwareChange, bool) {
 }
 
 // PutChange adds a change to the VM's record, or replaces the one with its ID.
-func (v *VM) PutChange(c HardwareChange) {
+func (v *VMRecord) PutChange(c HardwareChange) {
 	others := slices.DeleteFunc(slices.Clone(v.HardwareChanges), func(other HardwareChange) bool { return other.ID == c.ID })
 	v.HardwareChanges = append(others[max(0, len(others)-keptChanges+1):], c)
-}
-
-// AllDisks lists the disks in the VM's drives, and one that is being attached, which its guest may have already.
-func (v VM) AllDisks() []Disk {
-	if c, is := v.PendingChange(); is && c.Kind == ChangeAttach {
-		return append(slices.Clone(v.Spec.Disks), c.Disk)
-	}
-	return v.Spec.Disks
 }

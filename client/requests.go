@@ -10,7 +10,7 @@ import (
 const keptRequests = 8
 
 // NoteRequest remembers that a request has been carried out, so that it is not repeated. An empty digest is ignored.
-func (v *VM) NoteRequest(digest string) {
+func (v *VMRecord) NoteRequest(digest string) {
 	if digest != "" {
 		v.Requests = append(slices.Clone(v.Requests[max(0, len(v.Requests)-keptRequests+1):]), digest)
 	}

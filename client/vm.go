@@ -78,6 +78,11 @@ type CopyInfo struct {
 // VMInfo is a VM for people.
 type VMInfo struct {
 	VM
+	VMStatus
+}
+
+// VMStatus is what the cluster has observed of a VM.
+type VMStatus struct {
 	Protected bool      `json:"protected"`
 	Status    string    `json:"status"` // `protected`, or `not protected: ` and the reason
 	Detail    string    `json:"detail,omitempty"`
@@ -127,7 +132,7 @@ type VMInfo struct {
 }
 
 // Backups returns Backup, if there is one, and MoreBackups.
-func (i VMInfo) Backups() []*CopyInfo {
+func (i VMStatus) Backups() []*CopyInfo {
 	if i.Backup == nil {
 		return nil
 	}
@@ -135,7 +140,7 @@ func (i VMInfo) Backups() []*CopyInfo {
 }
 
 // Copies returns the primary, the backups and the next copy. Some of them may be nil.
-func (i VMInfo) Copies() []*CopyInfo {
+func (i VMStatus) Copies() []*CopyInfo {
 	return append(append([]*CopyInfo{i.Primary}, i.Backups()...), i.Next)
 }
 

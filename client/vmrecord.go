@@ -8,6 +8,12 @@ import (
 
 // VM is a virtual machine as operators want it.
 type VM struct {
+	VMRecord
+	Spec Spec `json:"spec"`
+}
+
+// VMRecord is a VM without its Spec.
+type VMRecord struct {
 	Name     string `json:"name"`
 	Revision int64  `json:"revision"`
 	Power    bool   `json:"power"` // the VM should run
@@ -20,7 +26,6 @@ type VM struct {
 	FT      bool      `json:"ft"`                // the VM should have a backup
 	Made    time.Time `json:"made"`
 	Move    *Move     `json:"move,omitempty"` // the newest that was asked for
-	Spec    Spec      `json:"spec"`
 
 	// GenerationID is the VM generation ID that its guest gets at each start. It is renewed when the VM's past is continued or
 	// copied. If it is empty, the guest gets its UUID.
@@ -53,6 +58,39 @@ func (m Move) Ended() bool { return m.Done || m.Over != "" }
 // Spec is a VM's hardware and where it may run. Paths are the same on every node. Package vmspec
 // has the flags, defaults and limits of its fields.
 type Spec struct {
+	PlainSettings
+
+	// Replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or `empty` for an empty drive.
+	Disks []Disk   `json:"disks,omitempty"`
+	Sizes []uint64 `json:"disk_sizes,omitempty"` // bytes, as a protected disk tells them to its owner only
+	// The first network card: route:ADDRESS[,ADDRESS], route:private[,ADDRESS], switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an
+	// optional ,mac=ADDRESS and ,vlan=ID.
+	Network      string   `json:"network,omitempty"`
+	MoreNetworks []string `json:"more_networks,omitempty"` // The further network cards, written like network.
+	// The rules of the VM's firewall, as for --allow. Without any, every packet reaches the guest.
+	Allow  []string `json:"allow,omitempty"`
+	Labels []string `json:"labels,omitempty"`
+
+	Timeout      string `json:"timeout,omitempty"`       // detection timeout
+	MaxLag       string `json:"max_lag,omitempty"`       // greatest execution lag, 20ms to 5s
+	HangTimeout  string `json:"hang_timeout,omitempty"`  // how long the primary's disk may hang before the VM fails over, 2s to 1h
+	FailoverTime string `json:"failover_time,omitempty"` // how long a failover may take; it chooses timeout and max_lag
+	MaxDelay     string `json:"max_delay,omitempty"`     // On KVM, how long an output may wait for others to share its checkpoint, 0s to 1s.
+	HostCPUs     string `json:"host_cpus,omitempty"`     // the CPUs of each host on which the copies run, such as 2-3
+
+	ServiceAddress string   `json:"service_address,omitempty"` // that clients use; empty: the hosts find it
+	Checks         []string `json:"checks,omitempty"`          // as for --check
+	CheckCommands  []string `json:"check_commands,omitempty"`  // as for --check-command
+	StartTimeout   string   `json:"start_timeout,omitempty"`   // how long the guest's services may take to start before a failing check resets it; the default is 30m
+
+	Archive       string `json:"archive,omitempty"`        // the name of the archive that keeps the VM's history, or none
+	ArchiveKeep   string `json:"archive_keep,omitempty"`   // how long it keeps every second; the default is 168h
+	ArchiveDaily  string `json:"archive_daily,omitempty"`  // how long it keeps one moment of each day; the default is 720h, and 0s keeps none
+	ArchiveVerify string `json:"archive_verify,omitempty"` // how often a restore is rehearsed; the default is 168h, and 0s is never
+}
+
+// PlainSettings are the settings of a Spec that need no parsing.
+type PlainSettings struct {
 	Image string `json:"image,omitempty"` // name of an image, or the path of its directory, on any one host
 	// The guest's architecture; empty for riscv64. Hosts that cannot translate it are not chosen.
 	Arch       string `json:"arch,omitempty" jsonschema:"enum=,enum=amd64"`
@@ -66,41 +104,18 @@ type Spec struct {
 	CPUs       int    `json:"cpus"`
 	Memory     int64  `json:"memory"`                  // bytes
 	Target     int64  `json:"memory_target,omitempty"` // bytes of memory that the guest is asked to use (ballooning); 0 for all
-	// Replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or `empty` for an empty drive.
-	Disks []Disk   `json:"disks,omitempty"`
-	Sizes []uint64 `json:"disk_sizes,omitempty"` // bytes, as a protected disk tells them to its owner only
-	// The first network card: route:ADDRESS[,ADDRESS], route:private[,ADDRESS], switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an
-	// optional ,mac=ADDRESS and ,vlan=ID.
-	Network  string `json:"network,omitempty"`
-	Service  uint16 `json:"service_port,omitempty"` // TCP port of the guest to monitor; samples report whether it accepts connections
-	Terminal string `json:"terminal,omitempty" jsonschema:"enum=uart,enum=virtio"`
+	Service    uint16 `json:"service_port,omitempty"`  // TCP port of the guest to monitor; samples report whether it accepts connections
+	Terminal   string `json:"terminal,omitempty" jsonschema:"enum=uart,enum=virtio"`
 	// A change from or to kvm needs the VM to be off.
-	Engine      string   `json:"engine,omitempty" jsonschema:"enum=interpreter,enum=jit,enum=kvm"`
-	Timeout     string   `json:"timeout,omitempty"`      // detection timeout
-	MaxLag      string   `json:"max_lag,omitempty"`      // greatest execution lag, 20ms to 5s
-	HangTimeout string   `json:"hang_timeout,omitempty"` // how long the primary's disk may hang before the VM fails over, 2s to 1h
-	Host        string   `json:"host,omitempty"`         // the host on which the VM should preferably start
-	Labels      []string `json:"labels,omitempty"`
-	Groups      []string `json:"groups,omitempty"` // anti-affinity
-	Spread      string   `json:"spread,omitempty" jsonschema:"enum=prefer,enum=require"`
-
-	FailoverTime string `json:"failover_time,omitempty"` // how long a failover may take; it chooses timeout and max_lag
-	HostCPUs     string `json:"host_cpus,omitempty"`     // the CPUs of each host on which the copies run, such as 2-3
-
-	MoreNetworks []string `json:"more_networks,omitempty"` // The further network cards, written like network.
+	Engine string   `json:"engine,omitempty" jsonschema:"enum=interpreter,enum=jit,enum=kvm"`
+	Host   string   `json:"host,omitempty"`   // the host on which the VM should preferably start
+	Groups []string `json:"groups,omitempty"` // anti-affinity
+	Spread string   `json:"spread,omitempty" jsonschema:"enum=prefer,enum=require"`
 
 	Backups int `json:"backups,omitempty" jsonschema:"minimum=1,maximum=2"` // Number of backups of a VM with FT. The default is 1.
 
-	// What the operator expects of the guest. Package vmspec reads the checks.
-	ServiceAddress string   `json:"service_address,omitempty"`                                       // that clients use; empty: the hosts find it
-	Checks         []string `json:"checks,omitempty"`                                                // as for --check
-	CheckCommands  []string `json:"check_commands,omitempty"`                                        // as for --check-command
-	OnCheckFailure string   `json:"on_check_failure,omitempty" jsonschema:"enum=report,enum=reboot"` // empty means report
-	OnPowerOff     string   `json:"on_poweroff,omitempty" jsonschema:"enum=report,enum=start"`       // likewise
-	StartTimeout   string   `json:"start_timeout,omitempty"`                                         // how long the guest's services may take to start before a failing check resets it; the default is 30m
-
-	// The rules of the VM's firewall, as for --allow. Without any, every packet reaches the guest.
-	Allow []string `json:"allow,omitempty"`
+	OnCheckFailure string `json:"on_check_failure,omitempty" jsonschema:"enum=report,enum=reboot"` // empty means report
+	OnPowerOff     string `json:"on_poweroff,omitempty" jsonschema:"enum=report,enum=start"`       // likewise
 
 	// After a shutdown of the cluster, VMs with lower numbers start first.
 	StartOrder int `json:"start_order,omitempty" jsonschema:"minimum=-1000,maximum=1000"`
@@ -133,16 +148,7 @@ type Spec struct {
 	CloneRate int64  `json:"clone_rate,omitempty"` // Limit in bytes per second for copying the VM to a new backup.
 
 	CPUModel string `json:"cpu_model,omitempty"` // On KVM, the processor that the guest sees. The default is what the hosts share when the VM boots.
-	MaxDelay string `json:"max_delay,omitempty"` // On KVM, how long an output may wait for others to share its checkpoint, 0s to 1s.
-
-	Archive       string `json:"archive,omitempty"`        // the name of the archive that keeps the VM's history, or none
-	ArchiveKeep   string `json:"archive_keep,omitempty"`   // how long it keeps every second; the default is 168h
-	ArchiveDaily  string `json:"archive_daily,omitempty"`  // how long it keeps one moment of each day; the default is 720h, and 0s keeps none
-	ArchiveVerify string `json:"archive_verify,omitempty"` // how often a restore is rehearsed; the default is 168h, and 0s is never
 }
-
-// HasCheck reports whether the operator has said what a working service answers.
-func (s Spec) HasCheck() bool { return s.Service != 0 || len(s.Checks)+len(s.CheckCommands) > 0 }
 
 // EmptyDrive stands among Spec.Disks for a drive that a disk can be put into while the VM
 // runs.

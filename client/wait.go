@@ -37,9 +37,12 @@ const (
 )
 
 // Off reports whether the VM has been stopped or has powered itself off, and its primary has ended.
-func (i VMInfo) Off() bool {
+func (i VMInfo) Off() bool { return i.IsOff(i.Power) }
+
+// IsOff is VMInfo.Off, for a VM that should run if power is set.
+func (i VMStatus) IsOff(power bool) bool {
 	if i.Primary == nil || i.Primary.State == CopyDead {
-		return !i.Power
+		return !power
 	}
 	return i.Primary.State == CopyPoweredOff
 }

@@ -52,7 +52,7 @@ func (c change) live(s setting) bool {
 	case "second_cdrom":
 		return from.SecondCDROM != "" && to.SecondCDROM != ""
 	case "network":
-		return known(c.to.values[s.name]) && slices.EqualFunc(vmspec.Cards(from), vmspec.Cards(to), func(a, b nic.Card) bool {
+		return known(c.to.values[s.name]) && slices.EqualFunc(vmspec.Parse(from).Cards, vmspec.Parse(to).Cards, func(a, b nic.Card) bool {
 			a.Down = b.Down
 			return a.String() == b.String()
 		})
@@ -62,8 +62,8 @@ func (c change) live(s setting) bool {
 
 // changedLinks lists the cards whose links go down or come up.
 func (c change) changedLinks() (links []client.LinkRequest) {
-	was := vmspec.Cards(c.from.spec)
-	for i, card := range vmspec.Cards(c.to.spec) {
+	was := vmspec.Parse(c.from.spec).Cards
+	for i, card := range vmspec.Parse(c.to.spec).Cards {
 		if i < len(was) && card.Down != was[i].Down {
 			links = append(links, client.LinkRequest{Card: i, Down: card.Down})
 		}

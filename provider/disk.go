@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/hashicorp/terraform-plugin-framework/attr"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
@@ -15,8 +16,9 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/types"
 
 	"tandem/client"
+	"tandem/internal/base/bytesize"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 )
 
@@ -24,7 +26,7 @@ import (
 var disksAttribute = schema.MapNestedAttribute{Optional: true,
 	Description: "The disks by the number of their drive, from 0. The first ones are filled from the image. A disk that is removed here is detached, and keeps its data.",
 	NestedObject: schema.NestedAttributeObject{Attributes: map[string]schema.Attribute{
-		"source": schema.StringAttribute{Optional: true, Computed: true, Default: stringdefault.StaticString(vmspec.Replicated),
+		"source": schema.StringAttribute{Optional: true, Computed: true, Default: stringdefault.StaticString(volume.Replicated{}.Address()),
 			Description: "As tandem create --disk, with its options: replicated (the default), replicated:ID of a disk that was kept, nbd://HOST:PORT/EXPORT or block:DEVICE."},
 		"size":    schema.StringAttribute{Optional: true, Computed: true, Description: "Such as 20G. It can only grow. Default: the size of the image's disk, or of the existing disk."},
 		"address": schema.StringAttribute{Computed: true, Description: "Where the disk is, as tandem disk list shows it."},
@@ -76,34 +78,38 @@ func (all disks) value() types.Map {
 }
 
 // addTo gives a new VM the disks, and at most spare empty drives after them.
-func (all disks) addTo(spec *client.Spec, spare int) {
+func (all disks) addTo(text *client.Spec, spare int) {
+	spec := vmspec.Parse(*text)
 	for _, slot := range all.slots() {
 		for len(spec.Disks) < slot {
-			spec.Disks, spec.Sizes = append(spec.Disks, vmspec.NewDrive(*spec)), append(spec.Sizes, 0)
+			spec.Disks = append(spec.Disks, spec.NewDrive())
 		}
-		spec.Disks, spec.Sizes = append(spec.Disks, all[slot].spec()), append(spec.Sizes, all[slot].bytes())
+		d := all[slot].spec()
+		d.Size = all[slot].bytes()
+		spec.Disks = append(spec.Disks, d)
 	}
 	if spare <= defaultSpare {
-		spare = min(spare, vmspec.DefaultDrives(*spec))
+		spare = min(spare, spec.DefaultDrives())
 	}
-	for range min(spare, maxDrives-len(spec.Disks), vmspec.FreeSlots(*spec)) {
-		spec.Disks = append(spec.Disks, vmspec.NewDrive(*spec))
+	for range min(spare, maxDrives-len(spec.Disks), spec.FreeSlots()) {
+		spec.Disks = append(spec.Disks, spec.NewDrive())
 	}
+	*text = spec.Text()
 }
 
 // disksIn returns the disks that a VM has. Those that agree with what was recorded keep their spelling.
 func disksIn(spec client.Spec, recorded disks) disks {
 	all := disks{}
-	for slot, has := range spec.Disks {
+	for slot, has := range vmspec.Parse(spec).Disks {
 		if has.IsEmpty() {
 			continue
 		}
-		d := disk{source: textValue(string(has)), address: textValue(has.Address())}
-		if vmspec.IsReplicated(has) {
-			d.source = textValue(string(has.At(vmspec.Replicated)))
+		d := disk{source: textValue(has.String()), address: textValue(has.Address())}
+		if has.IsReplicated() {
+			d.source = textValue(has.At(volume.Replicated{}).String())
 		}
-		if slot < len(spec.Sizes) && spec.Sizes[slot] > 0 {
-			d.size = textValue(vmspec.FormatSize(int64(spec.Sizes[slot])))
+		if has.Size > 0 {
+			d.size = textValue(bytesize.Format(int64(has.Size)))
 		}
 		was := recorded[slot]
 		if was.address.Equal(d.address) && sameOptions(was.spec(), d.spec()) {
@@ -117,38 +123,40 @@ func disksIn(spec client.Spec, recorded disks) disks {
 	return all
 }
 
-func (d disk) spec() client.Disk { return client.Disk(d.source.ValueString()) }
+func (d disk) spec() volume.Disk { return volume.Parse(d.source.ValueString()) }
 
 // bytes is 0 if the size is null or unknown.
 func (d disk) bytes() uint64 {
-	n, _ := vmspec.ParseSize(d.size.ValueString()) // check has reported the error
+	n, _ := bytesize.Parse(d.size.ValueString()) // check has reported the error
 	return n
 }
 
 func (d disk) check() error {
-	_, _, sized := d.spec().CutOption("size")
 	switch {
 	case !d.size.IsNull() && !d.size.IsUnknown() && d.bytes() == 0:
-		return fmt.Errorf("size = %.40q: %w", d.size.ValueString(), vmspec.ErrSize)
+		return fmt.Errorf("size = %.40q: %w", d.size.ValueString(), bytesize.ErrSyntax)
 	case d.source.IsNull() || d.source.IsUnknown():
 		return nil
-	case sized:
+	case d.spec().Without("size") != d.spec():
 		return errors.New("its source has the option size=: use the attribute size instead")
 	case d.spec().IsEmpty():
 		return errors.New("an empty drive is not a disk: leave it out, and see spare_drives")
 	}
-	return vmspec.CheckDisk(d.spec())
+	return d.spec().CheckForCluster()
 }
 
-func sameOptions(a, b client.Disk) bool {
-	return slices.Equal(slices.Sorted(slices.Values(a.Options())), slices.Sorted(slices.Values(b.Options())))
+func sameOptions(a, b volume.Disk) bool {
+	sorted := func(d volume.Disk) []string {
+		return slices.Sorted(strings.SplitSeq(d.At(volume.Empty{}).String(), ","))
+	}
+	return slices.Equal(sorted(a), sorted(b))
 }
 
 // at returns the disk with the options that it has in the planned disk's place. In another kind of storage it keeps only its bus.
-func (d disk) at(to disk) client.Disk {
-	place := to.spec().Address()
-	if d.moves(to) && (vmspec.IsReplicated(d.spec()) || vmspec.IsReplicated(to.spec())) {
-		return client.Disk(place).InPlaceOf(d.spec())
+func (d disk) at(to disk) volume.Disk {
+	place := to.spec().Volume()
+	if d.moves(to) && (d.spec().IsReplicated() || to.spec().IsReplicated()) {
+		return volume.Disk{}.At(place).InPlaceOf(d.spec(), 0)
 	}
 	return d.spec().At(place)
 }
@@ -156,7 +164,7 @@ func (d disk) at(to disk) client.Disk {
 // moves reports whether the disk's data must go to another place to become the planned disk.
 func (d disk) moves(to disk) bool {
 	place := to.spec().Address()
-	return place != d.spec().Address() && place != d.address.ValueString() && (place != vmspec.Replicated || !vmspec.IsReplicated(d.spec()))
+	return place != d.spec().Address() && place != d.address.ValueString() && (!to.spec().IsNew() || !d.spec().IsReplicated())
 }
 
 // checkChange refuses what tandem can't do to a disk in place. The provider never replaces a disk instead.
@@ -168,7 +176,7 @@ func (d disk) checkChange(to disk, power bool) error {
 		return nil
 	case !sameOptions(d.at(to), to.spec()):
 		return fmt.Errorf("its options cannot be changed in place: write source = %q", d.at(to))
-	case d.moves(to) && !vmspec.IsNewReplicated(to.spec()) && !nbd.IsURL(to.spec().Address()):
+	case d.moves(to) && !to.spec().IsNew() && !to.spec().InStore():
 		return fmt.Errorf("it cannot move to %s: to use that disk instead, remove this one, apply, and add the other", to.spec())
 	case d.moves(to) && !power:
 		return errors.New("it can move only while the VM runs: set power = true")

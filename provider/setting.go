@@ -134,17 +134,17 @@ func (s setting) differs(a, b client.Spec) bool {
 
 // leavesAddress reports whether a spec has a private card that takes whichever address the cluster gives it.
 func leavesAddress(spec client.Spec) bool {
-	card, _ := vmspec.Route(spec)
+	card, _ := vmspec.Parse(spec).Route()
 	return card.Private && len(card.Addresses) == 0
 }
 
 // withoutClustersChoices leaves out the name of a routed card's tap, and the address of a private card if any will do.
 func withoutClustersChoices(spec client.Spec, anyAddress bool) client.Spec {
-	if _, routed := vmspec.Route(spec); !routed {
+	if _, routed := vmspec.Parse(spec).Route(); !routed {
 		return spec
 	}
 	var cards []string
-	for _, card := range vmspec.Cards(spec) {
+	for _, card := range vmspec.Parse(spec).Cards {
 		if anyAddress {
 			card = card.WithPrivateAddress(netip.Addr{})
 		}
@@ -157,11 +157,11 @@ func withoutClustersChoices(spec client.Spec, anyAddress bool) client.Spec {
 // effective returns a spec in which equal settings are written alike.
 func effective(spec client.Spec) client.Spec {
 	var cards []string
-	for _, card := range vmspec.Cards(spec) {
+	for _, card := range vmspec.Parse(spec).Cards {
 		cards = append(cards, card.String())
 	}
 	spec.SetNetworks(cards)
-	spec.Labels = spec.OperatorLabels()
+	spec.Labels = vmspec.Parse(spec).Labels
 	return vmspec.WithDefaults(spec)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/volume"
 )
 
 // vmJob makes the requests that bring a VM to its planned state.
@@ -58,7 +59,7 @@ func (j vmJob) checkImage(ctx context.Context, q client.CreateRequest) error {
 	}
 	for _, slot := range has.slots() {
 		if !sameOptions(has[slot].spec(), j.disks[slot].spec()) {
-			return fmt.Errorf("the image %s chooses options for disk %d: write source = %q", q.Spec.Image, slot, has[slot].spec().At(j.disks[slot].spec().Address()))
+			return fmt.Errorf("the image %s chooses options for disk %d: write source = %q", q.Spec.Image, slot, has[slot].spec().At(j.disks[slot].spec().Volume()))
 		}
 	}
 	return nil
@@ -164,18 +165,18 @@ func (j vmJob) changeDisks(ctx context.Context, c change) error {
 
 // attach returns the disk as the VM has it afterwards.
 func (j vmJob) attach(ctx context.Context, slot int) (disk, error) {
-	source, bus, _ := j.disks[slot].spec().CutOption("bus")
+	source, bus := j.disks[slot].spec().Without("bus"), j.disks[slot].spec().Options().Bus
 	is, err := j.client.VM(ctx, j.name)
-	switch drives := is.Spec.Disks; {
+	switch drives := volume.ParseAll(is.Spec.Disks); {
 	case err != nil:
 		return disk{}, err
 	case slot >= len(drives):
 		return disk{}, fmt.Errorf("the VM has only %d drives, numbered from 0: choose an empty one, or replace the VM", len(drives))
-	case drives[slot].Bus() != bus:
-		return disk{}, fmt.Errorf("a disk gets the bus of its drive: write source = %q", source.InPlaceOf(drives[slot]))
+	case drives[slot].Options().Bus != bus:
+		return disk{}, fmt.Errorf("a disk gets the bus of its drive: write source = %q", source.InPlaceOf(drives[slot], 0))
 	}
-	q := client.AttachRequest{Disk: source, Slot: &slot}
-	if vmspec.IsNewReplicated(q.Disk) {
+	q := client.AttachRequest{Disk: source.Text(), Slot: &slot}
+	if source.IsNew() {
 		q.Bytes = j.disks[slot].bytes()
 	}
 	if err := j.client.Attach(ctx, j.name, q); err != nil {

@@ -30,7 +30,7 @@ func describeAnswers(w io.Writer, v client.VMInfo, now time.Time) {
 	if v.FailoverSeconds > 0 && !v.Conditions.Has(condition.NoWitness, condition.NoArbiter) {
 		fmt.Fprintf(w, "pause\tabout %.0f ms if a server lost power now\n", 1000*v.FailoverSeconds)
 	}
-	onlyPrivate := len(v.Spec.Networks()) == 1 && vmspec.FirstCard(v.Spec).Kind() == nic.KindPrivate // which uses no switch port
+	onlyPrivate := len(v.Spec.Networks()) == 1 && vmspec.Parse(v.Spec).FirstCard().Kind() == nic.KindPrivate // which uses no switch port
 	for _, b := range v.Backups() {
 		if at, has := v.FailoverWorks.Served[b.Node]; has {
 			fmt.Fprintf(w, "served\tfrom %s until %s\n", b.Node, at.Local().Format(time.DateTime))

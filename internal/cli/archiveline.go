@@ -18,9 +18,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/base/bytesize"
 	"tandem/internal/base/textfile"
 	"tandem/internal/cluster/node/archives"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/host/ship"
 	"tandem/internal/services/archive"
@@ -78,7 +78,7 @@ func lineRate(flag, text string) (*uint64, error) {
 	if text == "" {
 		return nil, nil
 	}
-	n, err := vmspec.ParseSize(strings.TrimSuffix(text, "/s"))
+	n, err := bytesize.Parse(strings.TrimSuffix(text, "/s"))
 	if err != nil && text != "0" {
 		return nil, usageError{fmt.Errorf("--%s %s: give bytes a second, such as 2M, or 0 for no limit", flag, text)}
 	}
@@ -142,10 +142,10 @@ func lineOf(a client.Archive) string {
 		parts = append(parts, fmt.Sprintf("every %ds", *a.Interval))
 	}
 	if a.UploadRate != nil {
-		parts = append(parts, vmspec.FormatSize(int64(*a.UploadRate))+"/s up")
+		parts = append(parts, bytesize.Format(int64(*a.UploadRate))+"/s up")
 	}
 	if a.DownloadRate != nil {
-		parts = append(parts, vmspec.FormatSize(int64(*a.DownloadRate))+"/s down")
+		parts = append(parts, bytesize.Format(int64(*a.DownloadRate))+"/s down")
 	}
 	if a.Proxy != nil {
 		parts = append(parts, "proxy "+*a.Proxy)

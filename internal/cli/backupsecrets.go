@@ -112,9 +112,9 @@ func neededSecrets(b client.Backup) []client.SecretItem {
 		}
 	}
 	for _, v := range b.VMs {
-		archive := vmspec.ArchivingOf(v.Spec).Name
+		archive := vmspec.Parse(v.Spec).Archive().Name
 		need(archive, client.SecretItem{Kind: client.SecretOfArchive, Name: archive})
-		for _, c := range vmspec.ServiceChecks(v.Spec) {
+		for _, c := range vmspec.Parse(v.Spec).Checks() {
 			need(c.Secret, client.CheckItem(v.Name, c.Secret))
 		}
 	}

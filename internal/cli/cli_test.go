@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/internal/cluster/vmspec"
+	"tandem/internal/base/bytesize"
 	"tandem/internal/host/codemem"
 	"tandem/internal/host/perfmap"
 	"tandem/internal/machine/riscv/jit"
@@ -318,7 +318,7 @@ func TestParseSize(t *testing.T) {
 		{"2G", 2 << 30}, {"2gb", 2 << 30}, {"1T", 1 << 40}, {"8388607T", 8388607 << 40},
 		{"", 0}, {"M", 0}, {"-1", 0}, {"1.5G", 0}, {"8388608T", 0}, {"99999999999999999999", 0}, {"0x10", 0}, {"1 G", 0},
 	} {
-		got, err := vmspec.ParseSize(c.in)
+		got, err := bytesize.Parse(c.in)
 		if got != c.want || (err == nil) != (c.want != 0) {
 			t.Errorf("%q is %d, %v; want %d", c.in, got, err, c.want)
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/registry"
 )
 
 func cloneCommand() *cobra.Command {
@@ -22,7 +21,7 @@ func cloneCommand() *cobra.Command {
 	c := asking("clone NAME NEW", "Create a new VM from an existing one, with its own disks", 2, 2, "the name of a VM and one for its clone",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			q.Name = list[1]
-			q.Disks = registry.Disks(disks)
+			q.Disks = diskTexts(disks)
 			if c.Flags().Changed("ft") {
 				q.FT = &ft
 			}

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/base/bytesize"
 	"tandem/internal/cluster/observe"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
@@ -37,7 +37,7 @@ var controls = []struct {
 		return c.SetCPUShare(n)
 	}},
 	{"memory", "a size", func(c *control.Client, arg string) error {
-		n, err := vmspec.ParseSize(arg)
+		n, err := bytesize.Parse(arg)
 		if err != nil {
 			return usageError{fmt.Errorf("memory %s: %w", arg, err)}
 		}
@@ -46,7 +46,7 @@ var controls = []struct {
 	{"disk-resize", "N:SIZE", func(c *control.Client, arg string) error {
 		slot, size, _ := strings.Cut(arg, ":")
 		n, err := strconv.Atoi(slot)
-		bytes, err2 := vmspec.ParseSize(size)
+		bytes, err2 := bytesize.Parse(size)
 		if err != nil || err2 != nil {
 			return usageError{fmt.Errorf("disk-resize %s: give the disk's number and its new size, for instance 0:20G", arg)}
 		}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // deletionTime is how long tandem delete waits for the VM's copies to end.
@@ -58,17 +57,17 @@ func deleteCommand() *cobra.Command {
 
 // tellFateOfDisks says what has become of the disks of a VM that was deleted.
 func tellFateOfDisks(w io.Writer, v client.VMInfo, deleted bool) {
-	disks := slices.Clone(v.Spec.Disks)
+	disks := volume.ParseAll(v.Spec.Disks)
 	for _, d := range v.Detached {
-		disks = append(disks, client.Disk(d.Disk))
+		disks = append(disks, volume.Parse(d.Disk))
 	}
 	for _, disk := range disks {
 		switch address := disk.Address(); {
-		case site.IsReplicated(disk.Address()) && deleted:
+		case disk.IsReplicated() && deleted:
 			fmt.Fprintf(w, "The data on %s is being deleted. A host that is down deletes its copy when it returns.\n", address)
-		case site.IsReplicated(disk.Address()):
+		case disk.IsReplicated():
 			tellKept(w, address)
-		case site.IsShared(address):
+		case volume.IsShared(disk.Volume()):
 			fmt.Fprintf(w, "The data on %s is kept.\n", address)
 		}
 	}
@@ -81,7 +80,7 @@ func tellFateOfCopies(w io.Writer, v client.VMInfo, snapshots []client.SnapshotI
 			fmt.Fprintf(w, "The snapshot %s is kept on %s: 'tandem snapshot delete %s %[1]s --yes' deletes it.\n", s.Name, strings.Join(s.Hosts, " and "), v.Name)
 		}
 	}
-	if archive := vmspec.ArchivingOf(v.Spec).Name; archive != "" {
+	if archive := vmspec.Parse(v.Spec).Archive().Name; archive != "" {
 		fmt.Fprintf(w, "The past of %s is kept in the archive %s.\n", v.Name, archive)
 	}
 }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"tandem/internal/base/bytesize"
 	"tandem/internal/cli/demo"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 )
 
@@ -39,7 +39,7 @@ func demoCommand() *cobra.Command {
 			if err := checkArch(o.Arch); err != nil {
 				return err
 			}
-			if n, err := vmspec.ParseSize(o.Memory); err != nil || n < demoMemory {
+			if n, err := bytesize.Parse(o.Memory); err != nil || n < demoMemory {
 				return usageError{fmt.Errorf("--memory %s: give the guest at least %dM", o.Memory, demoMemory>>20)}
 			}
 			if reads != "log" && reads != "backup" {

@@ -30,6 +30,7 @@ func defaultEngine() string { return vmspec.DefaultEngine() }
 // engineFlags choose what executes a guest, and what is told of it.
 type engineFlags struct {
 	assemble.Settings
+	given   client.Spec // the settings as flags or a file have them; open parses them
 	stats   bool
 	perf    bool
 	symbols []string
@@ -52,7 +53,7 @@ func (v *engineFlags) add(f *pflag.FlagSet) { v.addFor(f, vmspec.Replay) }
 
 func (v *engineFlags) addFor(f *pflag.FlagSet, in vmspec.Commands) {
 	v.In = in
-	vmspec.AddFlags(f, &v.Spec, in)
+	vmspec.AddFlags(f, &v.given, in)
 	f.BoolVar(&v.stats, "stats", false, "print the engine's statistics to standard error on exit")
 	f.BoolVar(&v.perf, "perf", false, "write /tmp/perf-PID.map, so that perf can name the guest's translated code")
 	f.StringVar(&v.listCode, "list-code", "", "print on stderr the host code generated for the x86-64 guest instruction at this hexadecimal `address`")
@@ -75,11 +76,12 @@ func (v *engineFlags) open() (*engine, error) {
 }
 
 func (v *engineFlags) config() (cfg process.EngineConfig, err error) {
+	v.Spec = vmspec.Parse(v.given)
 	jit, kvm := v.Spec.Engine == engineJIT, v.Spec.Engine == vmspec.EngineKVM
-	if err := vmspec.CheckSize(v.Spec, client.Spec{}); err != nil && v.In == vmspec.Run { // A replica may run a VM that an earlier release stored.
+	if err := vmspec.CheckSize(v.given, client.Spec{}); err != nil && v.In == vmspec.Run { // A replica may run a VM that an earlier release stored.
 		return cfg, usageError{err}
 	}
-	switch err := vmspec.Check(v.Spec, v.In); {
+	switch err := vmspec.Check(v.given, v.In); {
 	case err != nil:
 		return cfg, usageError{err}
 	case kvm && v.In == vmspec.Replay:

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/client"
+	"tandem/internal/base/bytesize"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/image"
@@ -236,8 +237,8 @@ func flagError(c *cobra.Command, err error) error {
 	var bad *pflag.InvalidValueError
 	var none *pflag.NotExistError
 	switch {
-	case errors.As(err, &bad) && errors.Is(err, vmspec.ErrSize):
-		return usageError{fmt.Errorf("--%s %s: %w", bad.GetFlag().Name, bad.GetValue(), vmspec.ErrSize)}
+	case errors.As(err, &bad) && errors.Is(err, bytesize.ErrSyntax):
+		return usageError{fmt.Errorf("--%s %s: %w", bad.GetFlag().Name, bad.GetValue(), bytesize.ErrSyntax)}
 	case errors.As(err, &bad):
 		kind := kinds[bad.GetFlag().Value.Type()]
 		if kind == "" {

@@ -10,18 +10,15 @@ import (
 	"net"
 	"os"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"tandem/client"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
 	"tandem/internal/host/term"
+	"tandem/internal/host/volume"
 )
 
 // The commands about a VM that runs.
@@ -99,7 +96,7 @@ func attachCommand() *cobra.Command {
 	slot := -1
 	c := asking("attach NAME DISK", "Attach a disk to an empty drive of a VM", 2, 2, "the name of a VM, and replicated,size=SIZE or an nbd:// address",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			spec := client.Spec{Disks: registry.Disks(list[1:])}
+			spec := client.Spec{Disks: diskTexts(list[1:])}
 			if err := takeSizes(&spec, ""); err != nil {
 				return err
 			}
@@ -114,7 +111,7 @@ func attachCommand() *cobra.Command {
 			if err := a.client().Attach(ctx, list[0], q); err != nil {
 				return err
 			}
-			if strings.HasPrefix(q.Disk.Address(), vmspec.Replicated) {
+			if volume.Parse(q.Disk).IsReplicated() {
 				tellNewBackup(c.ErrOrStderr(), before)
 			}
 			warnOfSinglePoints(ctx, c, a, list[0])
@@ -144,8 +141,8 @@ func detachCommand() *cobra.Command {
 			if err := loss.do(ctx, c, func(ctx context.Context) error { return daemon.Detach(ctx, list[0], client.DetachRequest{Slot: slot}) }); err != nil {
 				return err
 			}
-			if disk := specs.AddressIn(v.VM, slot); site.IsReplicated(disk) {
-				tellKept(c.ErrOrStderr(), disk)
+			if disk := vmspec.Parse(v.Spec).Disk(slot); disk.IsReplicated() {
+				tellKept(c.ErrOrStderr(), disk.Address())
 				tellNewBackup(c.ErrOrStderr(), v)
 			}
 			return nil
@@ -191,13 +188,14 @@ func moveDiskCommand() *cobra.Command {
 				return err
 			}
 			if v, err := task.vm(ctx, list[0]); err == nil {
-				fmt.Fprintf(c.ErrOrStderr(), "disk %d of %s is %s now\n", slot, v.Name, specs.AddressIn(v.VM, slot))
+				fmt.Fprintf(c.ErrOrStderr(), "disk %d of %s is %s now\n", slot, v.Name, vmspec.Parse(v.Spec).Disk(slot).Address())
 			}
-			if old := specs.AddressIn(before.VM, slot); site.IsReplicated(old) || list[2] == vmspec.Replicated {
-				tellKept(c.ErrOrStderr(), old)
+			to := volume.Parse(list[2])
+			if old := vmspec.Parse(before.Spec).Disk(slot); old.IsReplicated() || to.IsReplicated() {
+				tellKept(c.ErrOrStderr(), old.Address())
 				tellNewBackup(c.ErrOrStderr(), before)
 			}
-			if list[2] != vmspec.Replicated {
+			if !to.IsReplicated() {
 				warnOfSinglePoints(ctx, c, a, list[0])
 			}
 			return nil

@@ -18,7 +18,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/tooltest"
-	"tandem/internal/cli/assemble"
 	"tandem/internal/core/replay/replaytest"
 	"tandem/internal/host/process"
 	"tandem/internal/machine/core"
@@ -37,7 +36,7 @@ func debugged(t *testing.T) (addr string, done <-chan error) {
 	if err := os.WriteFile(path, replaytest.Record(t, cfg, 60_000, description), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	e, err := (&engineFlags{Settings: assemble.Settings{Spec: client.Spec{Engine: defaultEngine(), CodeCache: 1 << 20}}}).open()
+	e, err := (&engineFlags{given: client.Spec{Engine: defaultEngine(), CodeCache: 1 << 20}}).open()
 	if err != nil {
 		t.Fatal(err)
 	}

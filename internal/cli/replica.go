@@ -164,12 +164,12 @@ const maxSpecBytes = 8 << 20
 // readSpec takes the VM's settings from the file of --spec, if there is one.
 func (f *replicaFlags) readSpec(flags *pflag.FlagSet) error {
 	if f.specFile == "" { // The file may describe a VM that an earlier release has stored, without any limits.
-		if err := vmspec.CheckSize(f.vm.Spec, client.Spec{}); err != nil {
+		if err := vmspec.CheckSize(f.vm.given, client.Spec{}); err != nil {
 			return usageError{err}
 		}
 		return nil
 	}
-	if len(vmspec.Given(flags, &f.vm.Spec)) > 0 {
+	if len(vmspec.Given(flags, &f.vm.given)) > 0 {
 		return usageError{errors.New("--spec replaces the flags for a VM's settings, such as --cpus: give either the file or the flags")}
 	}
 	var s client.Spec
@@ -183,24 +183,23 @@ func (f *replicaFlags) readSpec(flags *pflag.FlagSet) error {
 	if err != nil {
 		return fmt.Errorf("--spec %s: %w; give a JSON file with a VM's spec, as in tandem info --format json", f.specFile, host.Why(err))
 	}
-	f.vm.Spec = vmspec.WithDefaults(s)
+	f.vm.given = vmspec.WithDefaults(s)
 	return nil
 }
 
 // replicaConfig turns checked settings into the configuration of a replica.
-func replicaConfig(s client.Spec) replica.Config {
+func replicaConfig(s vmspec.Spec) replica.Config {
 	cfg := replica.DefaultConfig()
-	timers := vmspec.TimersOf(s)
+	timers := s.Timers()
 	cfg.FT = cfg.FT.WithTimeout(ft.Time(timers.Timeout)).WithLag(ft.Time(timers.MaxLag))
 	cfg.FT.OnDivergence = ft.RestartOnDivergence
 	if s.OnDivergence == "continue" {
 		cfg.FT.OnDivergence = ft.ContinueOnDivergence
 	}
-	hang, _ := time.ParseDuration(s.HangTimeout)
-	cfg.HangTimeout = ft.Time(hang)
+	cfg.HangTimeout = ft.Time(timers.Hang)
 	cfg.StopOnDiskError = s.DiskError == "stop"
 	cfg.ResetOnCrash = s.OnCrash == vmspec.OnCrashReset
-	cfg.Allow = vmspec.Rules(s)
+	cfg.Allow = s.Rules()
 	if s.CloneRate > 0 {
 		cfg.CloneRate = int(min(s.CloneRate, 1<<40))
 	}
@@ -256,11 +255,10 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, OpenEtcd: f.openEtcd, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
 		Rehearse: f.rehearse, TestFrames: f.testFrames, Names: f.names, Ended: func(last event.Seq) { f.last = last },
 		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Generation: f.generation, Confine: f.enterSandbox, Log: diagnostics()}
-	c.Urgent, c.Replica.FollowsTimeout = vmspec.TimersOf(f.vm.Spec).Urgent, f.follows
-	c.HostCPUs, _ = vmspec.HostCPUs(f.vm.Spec) // it has been checked
+	c.Urgent, c.Replica.FollowsTimeout = f.vm.Spec.Timers().Urgent, f.follows
+	c.HostCPUs = f.vm.Spec.HostCPUs()
 	if c.Machine.Checkpoints = c.Machine.Checkpoints || f.checkpoints; c.Machine.Checkpoints {
-		delay, _ := time.ParseDuration(f.vm.Spec.MaxDelay)
-		c.Replica = c.Replica.WithCheckpoints(checkpoint.Config{MaxDelay: ft.Time(delay), CompareEvery: ft.Time(f.compare)})
+		c.Replica = c.Replica.WithCheckpoints(checkpoint.Config{MaxDelay: ft.Time(f.vm.Spec.Timers().MaxDelay), CompareEvery: ft.Time(f.compare)})
 	}
 	return c, nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // The commands that list and delete replicated disks, and what other commands say about them.
@@ -58,7 +58,7 @@ func deleteDiskCommand() *cobra.Command {
 
 // tellKept says that a replicated disk still takes space although no VM uses it.
 func tellKept(w io.Writer, address string) {
-	if site.IsReplicated(address) {
+	if volume.Parse(address).IsReplicated() {
 		fmt.Fprintf(w, "The data on %s is kept on the hosts: 'tandem disk list' shows the files, and 'tandem disk delete %s --yes' deletes them.\n", address, address)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/registry"
 	"tandem/internal/core/replay"
 	"tandem/internal/host"
 	"tandem/internal/host/isolated"
@@ -44,7 +43,7 @@ func (r *rewindFlags) add(c *cobra.Command) {
 
 // run asks for the rewind, and waits for it.
 func (r *rewindFlags) run(ctx context.Context, c *cobra.Command, a *asks, vm string) error {
-	if r.Disks = registry.Disks(r.disks); c.Flags().Changed("ft") {
+	if r.Disks = diskTexts(r.disks); c.Flags().Changed("ft") {
 		r.FT = &r.ft
 	}
 	job, err := runArchiveJob(ctx, c, a, vm, r.leave, func(ctx context.Context) (client.ArchiveJob, error) {

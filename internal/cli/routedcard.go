@@ -13,7 +13,7 @@ import (
 
 // printRoutedCard prints where the routed card of a VM that runs differs from its settings.
 func printRoutedCard(w io.Writer, v client.VMInfo) {
-	switch cfg, _ := vmspec.Route(v.Spec); {
+	switch cfg, _ := vmspec.Parse(v.Spec).Route(); {
 	case v.RoutedCard == nil:
 	case len(v.RoutedCard.Pending) > 0:
 		fmt.Fprintf(w, "routed card\tthe copy on %s does not have the newest settings yet\n", strings.Join(v.RoutedCard.Pending, " and "))
@@ -24,7 +24,7 @@ func printRoutedCard(w io.Writer, v client.VMInfo) {
 
 // printLease says what a guest that runs has to do after a change of its routed card.
 func printLease(w io.Writer, v client.VMInfo) {
-	cfg, _ := vmspec.Route(v.Spec)
+	cfg, _ := vmspec.Parse(v.Spec).Route()
 	if v.RoutedCard == nil {
 		return
 	}

@@ -52,7 +52,7 @@ func runCommand() *cobra.Command {
 			if err := recordingOutput.mayReplace(record); err != nil {
 				return err
 			}
-			if record != "" && v.Spec.Engine == vmspec.EngineKVM {
+			if record != "" && v.given.Engine == vmspec.EngineKVM {
 				return usageError{errors.New("--record: " + replay.NotOnKVM)}
 			}
 			if err := confine.check(); err != nil {

@@ -118,7 +118,7 @@ func take[T any](changes client.Changes, name string, value *T) *T {
 
 // printSettings prints the settings that differ from their defaults, except for the VM's size and network.
 func printSettings(w io.Writer, s client.Spec) {
-	s.CPUs, s.Memory, s.Target, s.Network, s.Labels = 0, 0, 0, "", s.OperatorLabels()
+	s.CPUs, s.Memory, s.Target, s.Network, s.Labels = 0, 0, 0, "", vmspec.Parse(s).Labels
 	for _, setting := range vmspec.Describe(s) {
 		fmt.Fprintf(w, "%s\t%s\n", setting[0], setting[1])
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/registry"
 	"tandem/internal/host"
 	"tandem/internal/host/snapshot"
 )
@@ -27,7 +26,7 @@ func importSnapshotCommand() *cobra.Command {
 	var disks []string
 	c := asking("import [FILE]", "Store an exported snapshot, and create its VM if that does not exist", 0, 1, "a file, or none for standard input",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			q.Disks = registry.Disks(disks)
+			q.Disks = diskTexts(disks)
 			if c.Flags().Changed("ft") {
 				q.FT = &ft
 			}

@@ -187,10 +187,10 @@ func (s *shell) remote(v client.VMInfo) (*guest, error) {
 		return nil, fmt.Errorf("%s is not running (%s): run tandem start %s", v.Name, v.Status, v.Name)
 	}
 	g := &guest{name: v.Name, alias: fmt.Sprintf("%s-%x.tandem", v.Name, v.Made.Unix())} // its disk has the keys
-	first := vmspec.FirstCard(v.Spec)
+	first := vmspec.Parse(v.Spec).FirstCard()
 	address, isSwitch := first.Switch()
 	seen := v.Address
-	card, routed := vmspec.Route(v.Spec)
+	card, routed := vmspec.Parse(v.Spec).Route()
 	if routed {
 		seen, isSwitch = card.Addresses[0].String(), false
 	} else if !first.Shared() {

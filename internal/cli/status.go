@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 )
 
@@ -96,8 +97,8 @@ func infoCommand() *cobra.Command {
 				if v.Spec.Firmware != "" {
 					fmt.Fprintf(w, "firmware\t%s\n", v.Spec.Firmware)
 				}
-				if v.Spec.UUID == "" && vmspec.WithUUID(v.VM).UUID != "" { // printSettings shows one that was given
-					fmt.Fprintf(w, "uuid\t%s\n", vmspec.WithUUID(v.VM).UUID)
+				if v.Spec.UUID == "" && registry.ParseVM(v.VM).WithUUID().UUID != "" { // printSettings shows one that was given
+					fmt.Fprintf(w, "uuid\t%s\n", registry.ParseVM(v.VM).WithUUID().UUID)
 				}
 				printSettings(w, v.Spec)
 				for _, d := range v.Spec.Disks {
@@ -197,7 +198,7 @@ func awaitProtection(ctx context.Context, a *asks, vm string, most time.Duration
 // guestAddress returns the addresses of a VM's routed card, or else the one that its guest was seen to use.
 func guestAddress(v client.VMInfo) string {
 	var list []string
-	card, _ := vmspec.Route(v.Spec)
+	card, _ := vmspec.Parse(v.Spec).Route()
 	for _, ip := range card.Addresses {
 		list = append(list, ip.String())
 	}

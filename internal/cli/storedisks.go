@@ -16,6 +16,7 @@ import (
 	"tandem/internal/cli/assemble"
 	"tandem/internal/cluster/node/diskuse"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 )
 
 // storeDisk is an export as tandem store list shows it.
@@ -143,7 +144,7 @@ func checkUnprotected(ctx context.Context, daemon *client.Client, disk string, o
 	vms, _ := daemon.VMs(ctx)
 	for _, v := range vms {
 		owns := owner.Realm == info.Cluster && owner.VM == v.Name
-		has := slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return d.Address() == disk })
+		has := slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return volume.Parse(d).Address() == disk })
 		if v.Spec.DeletionProtection && (owns || has) {
 			return fmt.Errorf("disk %s belongs to %s, which has deletion protection: if you mean this, first run 'tandem set %s --deletion-protection=false'", disk, v.Name, v.Name)
 		}

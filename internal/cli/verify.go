@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
-	"tandem/internal/cluster/vmspec"
+	"tandem/internal/base/bytesize"
 )
 
 func verifyDiskCommand() *cobra.Command {
@@ -76,7 +76,7 @@ func parseRate(text string) (uint64, error) {
 	if text == "" {
 		return 0, nil
 	}
-	n, err := vmspec.ParseSize(text)
+	n, err := bytesize.Parse(text)
 	if err != nil || n == 0 {
 		return 0, usageError{fmt.Errorf("--rate %s: give bytes a second, such as 20M", text)}
 	}

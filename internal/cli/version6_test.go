@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"tandem/client"
-	"tandem/internal/cli/assemble"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -21,7 +20,7 @@ import (
 //	tandem replica primary --firmware GUEST --memory 2M --network none …; tandem replica ctl … snapshot
 func TestVersion6(t *testing.T) {
 	for _, name := range []string{engineInterpreter, defaultEngine()} {
-		flags := engineFlags{Settings: assemble.Settings{Spec: client.Spec{Engine: name, CodeCache: 16 << 20}}}
+		flags := engineFlags{given: client.Spec{Engine: name, CodeCache: 16 << 20}}
 		e, err := flags.open()
 		if err != nil {
 			t.Fatal(err)

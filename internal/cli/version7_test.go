@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"tandem/client"
-	"tandem/internal/cli/assemble"
 )
 
 // A PC that commit 786ef25 recorded, of machine version 7, goes on in every bit. The guest is
@@ -16,7 +15,7 @@ import (
 //	tandem run --kernel GUEST --cpus 2 --memory 2M --disk FILE --record version7.log
 func TestVersion7(t *testing.T) {
 	for _, name := range []string{engineInterpreter, defaultEngine()} {
-		flags := engineFlags{Settings: assemble.Settings{Spec: client.Spec{Engine: name, CodeCache: 16 << 20}}}
+		flags := engineFlags{given: client.Spec{Engine: name, CodeCache: 16 << 20}}
 		e, err := flags.open()
 		if err != nil {
 			t.Fatal(err)

@@ -15,9 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/base/bytesize"
 	"tandem/internal/cli/assemble"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 )
 
@@ -81,17 +83,17 @@ func createCommand() *cobra.Command {
 			if s.AVX512 || image.IsFirmwareKind(s.Firmware) { // wherever image and kernel are
 				s.Arch = string(image.AMD64)
 			}
-			free := max(0, vmspec.FreeSlots(*s))
+			free := max(0, vmspec.Parse(*s).FreeSlots())
 			if !c.Flags().Changed("drives") {
-				free = min(free, vmspec.DefaultDrives(*s))
+				free = min(free, vmspec.Parse(*s).DefaultDrives())
 			}
 			if c.Flags().Changed("drives") && int(drives) > free {
 				return usageError{fmt.Errorf("--drives %d is too many for a VM with %d disks: give at most %d", drives, len(s.Disks), free)}
 			}
 			for range min(int(drives), free) {
-				s.Disks = append(s.Disks, vmspec.NewDrive(*s))
+				s.Disks = append(s.Disks, vmspec.Parse(*s).NewDrive().Text())
 			}
-			if err := wait.check(vmspec.FirstCard(*s)); err != nil {
+			if err := wait.check(vmspec.Parse(*s).FirstCard()); err != nil {
 				return err
 			}
 			if s.Image != "" {
@@ -141,15 +143,24 @@ func createCommand() *cobra.Command {
 	return c
 }
 
+// diskTexts converts the values of --disk.
+func diskTexts(values []string) (list []client.Disk) {
+	for _, text := range values {
+		list = append(list, client.Disk(text))
+	}
+	return list
+}
+
 // takeSizes notes how large disks are to be: by ,size= behind one, or for all by --disk-size.
 func takeSizes(s *client.Spec, all string) (err error) {
 	sizes, given := make([]uint64, len(s.Disks)), all != ""
-	for i, disk := range s.Disks {
+	for i, disk := range volume.ParseAll(s.Disks) {
 		text := all
-		if rest, own, has := disk.CutOption("size"); has {
-			s.Disks[i], text, given = rest, own, true
+		if _, own, has := strings.CutLast(disk.String(), ",size="); has {
+			text, _, _ = strings.Cut(own, ",")
+			s.Disks[i], given = disk.Without("size").Text(), true
 		}
-		if text == "" || s.Disks[i].IsEmpty() {
+		if text == "" || disk.IsEmpty() {
 			continue
 		}
 		if sizes[i], err = sizeOf("disk-size", text); err != nil {
@@ -186,7 +197,7 @@ func try(ctx context.Context, w io.Writer, a *asks, q client.CreateRequest) erro
 
 // sizeOf reads what a flag gives as a size.
 func sizeOf(flag, text string) (uint64, error) {
-	n, err := vmspec.ParseSize(text)
+	n, err := bytesize.Parse(text)
 	if err != nil {
 		return 0, usageError{fmt.Errorf("--%s %s: %w", flag, text, err)}
 	}
@@ -195,7 +206,7 @@ func sizeOf(flag, text string) (uint64, error) {
 
 // printCards prints a line for each network card of a cluster's VM, and then their MAC addresses.
 func printCards(w io.Writer, name string, s client.Spec) {
-	cards := nic.WithMACs(vmspec.Cards(s), nic.MAC(name, assemble.NetworkIndex))
+	cards := nic.WithMACs(vmspec.Parse(s).Cards, nic.MAC(name, assemble.NetworkIndex))
 	if len(cards) == 0 {
 		fmt.Fprintf(w, "network\t%s\n", s.Network)
 	}
@@ -210,7 +221,7 @@ func printCards(w io.Writer, name string, s client.Spec) {
 // absoluteDisc makes the paths of --cdrom and --second-cdrom absolute, for a daemon.
 func absoluteDisc(s *client.Spec) (err error) {
 	for drive, path := range s.CDROMs() {
-		if err == nil && vmspec.Disc(*s, drive) != "" {
+		if err == nil && vmspec.Parse(*s).Disc(drive) != "" {
 			*path, err = filepath.Abs(*path)
 		}
 	}

@@ -86,7 +86,7 @@ func startCommand() *cobra.Command {
 		daemon := a.client()
 		before, unknown := daemon.VM(ctx, list[0]) // one of two servers can start a VM without a quorum
 		if wait.port != 0 {
-			if err := cmp.Or(unknown, wait.check(vmspec.FirstCard(before.Spec))); err != nil {
+			if err := cmp.Or(unknown, wait.check(vmspec.Parse(before.Spec).FirstCard())); err != nil {
 				return err
 			}
 		}

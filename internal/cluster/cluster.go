@@ -168,12 +168,13 @@ type VM struct {
 	FT       bool
 	Backups  int // that it should have with FT, at most MaxBackups; 0 means 1
 	Spread   Spread
-	Order    int      // VMs with lower numbers start first (order.go)
-	AtOnce   bool     // somebody has asked for its next start, which therefore ignores Order
-	Groups   []string // anti-affinity: no two primaries of a group on one host
-	Labels   []string // that a host must have
-	Host     string   // preferred for the primary's start
-	Move     Role     // a copy that an operator wants on To; whoever asked forgets that once it is there
+	Order    int       // VMs with lower numbers start first (order.go)
+	AtOnce   bool      // somebody has asked for its next start, which therefore ignores Order
+	Groups   []string  // anti-affinity: no two primaries of a group on one host
+	Labels   []string  // that a host must have
+	Needs    []Feature // likewise
+	Host     string    // preferred for the primary's start
+	Move     Role      // a copy that an operator wants on To; whoever asked forgets that once it is there
 	To       string
 	From     string // the host of the backup that moves, if the operator chose one
 }
@@ -217,6 +218,7 @@ type Host struct {
 	Name       string
 	Domain     string // failure domain; empty: the host is its own
 	Labels     []string
+	Features   []Feature
 	CPUs       int
 	Memory     int64     // bytes offered to copies
 	Free       int64     // bytes that a new copy can have, by its own report

@@ -287,9 +287,9 @@ func (p *planner) addVMs(want []VM, in []Instance) error {
 // resolve turns names of hosts, labels and groups into indices and sets.
 func (p *planner) resolve() {
 	empty := func() set { return make(set, (len(p.sites)+63)/64) }
-	labelled, grouped := map[string]set{}, map[string]*group{}
+	labelled, grouped := map[Feature]set{}, map[string]*group{}
 	for i := range p.sites {
-		for _, l := range p.sites[i].Labels {
+		for _, l := range withLabels(p.sites[i].Features, p.sites[i].Labels) {
 			if labelled[l] == nil {
 				labelled[l] = empty()
 			}
@@ -333,7 +333,7 @@ func (p *planner) resolve() {
 			}
 			v.groups = append(v.groups, grouped[g])
 		}
-		for _, l := range v.want.Labels {
+		for _, l := range withLabels(v.want.Needs, v.want.Labels) {
 			if labelled[l] == nil {
 				labelled[l] = empty()
 			}

@@ -21,6 +21,7 @@ import (
 	"tandem/internal/cluster/fork"
 	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 	stepTime     = 250 * time.Millisecond
 )
 
-var definition = client.VM{Name: vm, Power: true, FT: true, Spec: client.Spec{Disks: []client.Disk{"replicated:0123456789ab"}}}
+var definition = registry.VM{Name: vm, Power: true, FT: true, Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{"replicated:0123456789ab"}})}
 
 // records is what a member of etcd has. A value is never changed in place.
 type records struct {
@@ -230,7 +231,7 @@ func (w *world) isWell() bool {
 
 // snapshot presents records as the daemon reads them.
 func (w *world) snapshot(r records) *registry.Snapshot {
-	s := &registry.Snapshot{VMs: []client.VM{definition}, Claims: map[string]registry.Claim{vm: r.claim}, Storage: map[string]registry.Storage{}}
+	s := &registry.Snapshot{VMs: []registry.VM{definition}, Claims: map[string]registry.Claim{vm: r.claim}, Storage: map[string]registry.Storage{}}
 	s.Forks = map[string]registry.Forks{vm: {List: r.forks}}
 	for _, m := range w.machines {
 		s.Nodes = append(s.Nodes, client.Node{Name: m.name, Witness: m.name == "w", Dead: map[bool]string{true: "confirmed"}[slices.Contains(r.dead, m.name)]})

@@ -51,7 +51,7 @@ func (l *PlainLAN) SendTestFrames(c *Cluster) {
 
 // Describe implements World.
 func (l *PlainLAN) Describe(r *Replica, s *control.Status) {
-	card := vmspec.FirstCard(r.Spec)
+	card := vmspec.Parse(r.Spec).FirstCard()
 	for _, ip := range card.Network().Addresses() {
 		if r.Primary && !r.Machine.OffLAN && card.Kind() != nic.KindPrivate {
 			s.Arrivals = append(s.Arrivals, control.Arrival{Address: ip, Direct: new(0.0), Asked: true})

@@ -71,7 +71,7 @@ func (m *Machine) startReplica(pid int, args []string, ended func()) error {
 	}
 	life, die := context.WithCancel(m.cluster.ctx)
 	r.life, r.die = life, func() { die(); ended() }
-	r.timers = control.Timers{Timeout: vmspec.TimersOf(r.Spec).Timeout, MaxLag: vmspec.TimersOf(r.Spec).MaxLag}
+	r.timers = control.Timers{Timeout: vmspec.Parse(r.Spec).Timers().Timeout, MaxLag: vmspec.Parse(r.Spec).Timers().MaxLag}
 	r.arbiter, m.Replicas = r.openArbiter(), append(m.Replicas, r)
 	r.makeSite()
 	r.serveControl()
@@ -89,12 +89,12 @@ func (r *Replica) check(err error)         { r.Machine.cluster.check(err) }
 func (r *Replica) runs() bool              { return r.life.Err() == nil }
 func (r *Replica) stalls() bool            { return time.Now().Before(r.Machine.Stalled) }
 func (r *Replica) disks() site.DiskDir     { return site.DiskDir(r.flag("disk-dir")) }
-func (r *Replica) hasOwnDisk() bool        { return volume.Of(r.Spec.Disks[0].Address()).Forks() }
+func (r *Replica) hasOwnDisk() bool        { return volume.Parse(r.Spec.Disks[0]).IsReplicated() }
 
 // disk returns the file that a copy writes to.
 func (r *Replica) disk() string {
 	if r.hasOwnDisk() {
-		return r.disks().Resolve(r.Spec.Disks[0].Address())
+		return r.disks().Resolve(volume.Parse(r.Spec.Disks[0]).Address())
 	}
 	return r.Machine.cluster.ExportFile(r.VM)
 }
@@ -123,7 +123,7 @@ func (r *Replica) boot() {
 		r.end(control.Result{End: control.EndFailed, Why: err.Error()})
 		return
 	}
-	r.epoch, r.Guest = first-1, Guest{Writes: binary.BigEndian.Uint64(content), LinkDown: slices.ContainsFunc(vmspec.Cards(r.Spec), func(c nic.Card) bool { return c.Down })}
+	r.epoch, r.Guest = first-1, Guest{Writes: binary.BigEndian.Uint64(content), LinkDown: slices.ContainsFunc(vmspec.Parse(r.Spec).Cards, func(c nic.Card) bool { return c.Down })}
 	r.Guest.stored = r.Guest.Writes
 	var opened func()
 	opened = func() {

@@ -14,7 +14,6 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/volume"
 	"tandem/test/matrix"
@@ -120,7 +119,7 @@ func (c *Cluster) network(vm string, kind nic.Kind) string {
 func (c *Cluster) disk(vm string, kind volume.Kind) client.Disk {
 	switch kind {
 	case volume.KindReplicated:
-		return vmspec.Replicated
+		return "replicated"
 	case volume.KindStore:
 		return client.Disk(c.newExport(vm))
 	case volume.KindDevice:

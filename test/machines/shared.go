@@ -13,11 +13,12 @@ import (
 	"sync"
 
 	"tandem/client"
-	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/core/world"
 	"tandem/internal/host/control"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/netswitch"
 	"tandem/internal/services/store"
@@ -118,9 +119,9 @@ const (
 func (r *Replica) makeSite() {
 	slots := make([]site.Slot, 2)
 	if !r.hasOwnDisk() {
-		slots[diskSlot].Disk = r.Spec.Disks[0].Address()
+		slots[diskSlot].Disk = volume.Parse(r.Spec.Disks[0]).Address()
 	}
-	for _, c := range specs.CardsOf(client.VM{Name: r.VM, Spec: r.Spec}) {
+	for _, c := range registry.ParseVM(client.VM{Name: r.VM, Spec: r.Spec}).Cards() {
 		if c.Kind() == nic.KindSwitch {
 			slots[cardSlot].Network, slots[cardSlot].MAC = c.Network(), c.MAC
 		}

@@ -6,8 +6,8 @@ package main
 var ofCommands = []mutant{
 	{"commands: a restore goes by the drive, not by the disk", "internal/cluster/node/disks/restoreplan.go",
 		"\treturn byAddress\n", "\treturn byHistory\n", "./internal/cluster/node/disks", "TestRestoreFindsItsDisks", ""},
-	{"commands: a new disk at an old address passes for the old one", "client/diskchange.go",
-		"c.New == address && !c.Returned:", "c.New == address && c.Slot < 0:", "./internal/cluster/node/disks", "TestRestoreFindsItsDisks", ""},
+	{"commands: a new disk at an old address passes for the old one", "internal/cluster/node/disks/restoreplan.go",
+		"is(c.New) && !c.Returned:", "is(c.New) && c.Slot < 0:", "./internal/cluster/node/disks", "TestRestoreFindsItsDisks", ""},
 	{"commands: a schedule counts a snapshot on one host like one on two", "internal/cluster/node/snapshots/schedule.go",
 		"case twice >= keep, single && twice+once[s.Host] >= keep:", "case twice+once[s.Host] >= keep:", "./internal/cluster/node/snapshots", "TestOutdatedKeepsSecondCopies", ""},
 	{"commands: a request to delete a disk outlives its rescue", "internal/cluster/etcd/storage.go",
@@ -21,5 +21,5 @@ var ofCommands = []mutant{
 	{"commands: a restore gives up the old data before it has the space", "internal/cluster/node/disks/fillwriter.go",
 		"\tp.run.Release()\n", "\tp.View.Intact = false\n", "./internal/cluster/node", "TestFailedRestoreKeepsData", ""},
 	{"commands: a token without consoles moves a disk to a store", "internal/cluster/node/access/noconsole.go",
-		"unless(q.Disk == vmspec.Replicated,", "unless(q.Disk != \"\",", "./internal/cluster/node", "TestNoConsole", ""},
+		"unless(volume.Parse(q.Disk).IsNew(),", "unless(q.Disk != \"\",", "./internal/cluster/node", "TestNoConsole", ""},
 }

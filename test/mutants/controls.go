@@ -6,7 +6,7 @@ package main
 // fencing or the forbidden request does happen.
 var ofControls = []mutant{
 	{"control: a guest is reset while it recovers", "internal/cluster/judge/restart.go",
-		"if grace.Hindered || starting && ev.now.Sub(grace.Since) < vmspec.StartTimeout(ev.vm.Spec) {", "if starting = false; grace.Hindered {", "./test/truth", "TestAutomaticActions/recovery_stop", ""},
+		"if grace.Hindered || starting && ev.now.Sub(grace.Since) < ev.vm.Spec.Timers().Start {", "if starting = false; grace.Hindered {", "./test/truth", "TestAutomaticActions/recovery_stop", ""},
 	{"control: a guest is reset while its disk is away", "internal/cluster/judge/restart.go",
 		"Hindered: ev.isHindered(i.Conditions)", "Hindered: false", "./test/truth", "TestAutomaticActions/recovery_disk", ""},
 	{"control: a guest is reset during planned work", "internal/cluster/condition/memory.go",

@@ -127,5 +127,5 @@ var ofPCs = append([]mutant{
 	{"PC: an image gets an i386 kernel", "internal/image/arch.go",
 		"&entry64 == 0:", "&entry64 > entry64:", "./internal/image/debian", "TestArchitectureRefusals", ""},
 	{"PC: a VM is placed on a host that does not translate its code", "internal/cluster/observe/observe.go",
-		"slices.Clone(out.Labels), guestLabel(arch))", "slices.Clone(out.Labels))", "./internal/cluster/node/planner", "TestGuestsOfAHost", ""},
+		"append(out.Needs, cluster.Feature{Kind: cluster.Translates, Name: arch})", "nil", "./internal/cluster/node/planner", "TestGuestsOfAHost", ""},
 }, slices.Concat(ofKernelPaths, ofKernelMap, ofDirect, ofCliffs, ofCosts)...)

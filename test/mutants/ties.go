@@ -25,7 +25,7 @@ var ofTies = []mutant{
 	{"ties: a primary continues alone without telling its store", "internal/host/site/site.go",
 		"err = s.shared.enter(epoch)", "", "./test/twoservers", "TestMatrix/unheard/card=bridge,disk=store,shape=pair", ""},
 	{"ties: a backup takes over without asking its store", "internal/host/site/epochs.go",
-		"passed || v == nil", "passed || true || v == nil", "./test/twoservers", "TestMatrix/unheard/card=bridge,disk=store,shape=pair", ""},
+		"passed || takeover", "passed || true || takeover", "./test/twoservers", "TestMatrix/unheard/card=bridge,disk=store,shape=pair", ""},
 	{"ties: a boot does not skip the epochs of a dead server", "internal/cluster/node/processes/execute.go",
 		`more = append(more, "--skip-epochs")`, "", "./test/emergency", "TestMatrix/absence/card=none,disk=store,shape=pair,backups=1", ""},
 	{"ties: an idle disk is trusted after its primary was overruled", "internal/cluster/node/tiebreakcontroller/actions.go",

@@ -5,7 +5,7 @@ package main
 // ofStatus are the bugs in what tandem says and decides about a guest's LAN. Release 0.5.0 has all but the last.
 var ofStatus = []mutant{
 	{"status: what has answered is forgotten at each start", "internal/cluster/registry/proof.go",
-		`if !p.Made.Equal(v.Made) ||`, `if restarted || !p.Made.Equal(v.Made) ||`, "./test/truth", "TestRareFaults/remembered", ""},
+		`; !exists ||`, `; restarted || !exists ||`, "./test/truth", "TestRareFaults/remembered", ""},
 	{"status: an answer to the guest's own host is proof enough", "internal/cluster/judge/lan.go",
 		`	case missed:`, `	case missed && false:`, "./test/truth", "TestRareFaults/own-host", ""},
 	{"report: a guest that may be cut off counts as served", "internal/cluster/condition/kinds_guest.go",

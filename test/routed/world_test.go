@@ -19,7 +19,6 @@ import (
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/ocf"
 	"tandem/internal/cluster/probe"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 	"tandem/test/machines"
 )
@@ -186,7 +185,7 @@ func simulate(t *testing.T, witness bool, test func(*world)) {
 		}
 		image, err := w.Image()
 		w.must(err)
-		spec := client.Spec{Image: image, CPUs: 1, Memory: 1 << 28, Host: "a", Network: "route:" + address.String(), Disks: []client.Disk{vmspec.Replicated}}
+		spec := client.Spec{Image: image, CPUs: 1, Memory: 1 << 28, Host: "a", Network: "route:" + address.String(), Disks: []client.Disk{"replicated"}}
 		w.ask("a", func(ctx context.Context, api *client.Client) error {
 			return api.Create(ctx, client.CreateRequest{Name: vm, FT: true, Start: true, Spec: spec})
 		})

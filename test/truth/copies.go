@@ -62,7 +62,7 @@ func (s *simulation) Boot(r *machines.Replica) {
 // Describe implements machines.World.
 func (s *simulation) Describe(r *machines.Replica, st *control.Status) {
 	st.Addresses, st.Rehearsal.Taps = s.guest.used, cmp.Or(s.taps[r], st.Rehearsal).Taps
-	if _, isTap := vmspec.FirstCard(r.Spec).Tap(); !isTap {
+	if _, isTap := vmspec.Parse(r.Spec).FirstCard().Tap(); !isTap {
 		st.Rehearsal.Taps = nil
 	}
 	if s.site.isRouted() {

@@ -17,13 +17,12 @@ import (
 	"syscall"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/core/world"
 	"tandem/internal/host"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/process"
 	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 	"tandem/internal/machine"
 	"tandem/internal/machine/core"
@@ -36,7 +35,7 @@ import (
 
 // Settings describe a virtual machine: its specification, and what makes no sense in a cluster.
 type Settings struct {
-	Spec client.Spec     // the VM's settings
+	Spec vmspec.Spec     // the VM's settings
 	In   vmspec.Commands // the command, which decides which of the settings it has
 
 	DiscDir   string
@@ -98,8 +97,8 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 	if v.Spec.Target > 0 {
 		out.Config.Balloon = uint64(v.Spec.Memory - v.Spec.Target)
 	}
-	out.Config.UUID = vmspec.UUID(v.Spec, cmp.Or(v.identity, v.Name))
-	zone, err := vmspec.Zone(v.Spec)
+	out.Config.UUID = vmspec.UUID(v.Spec.PlainSettings, cmp.Or(v.identity, v.Name))
+	zone, err := vmspec.Zone(v.Spec.PlainSettings)
 	if err != nil {
 		return out, usageError{fmt.Errorf("--rtc %s: %w", v.Spec.RTC, err)}
 	}
@@ -120,10 +119,10 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 	}
 	if img != nil {
 		if img.Disk != "" {
-			disks = vmspec.OnBuses(append([]client.Disk{client.Disk(img.Disk)}, disks...), v.Version.hardwareOf(img))
+			disks = vmspec.OnBuses(append([]volume.Disk{volume.Parse(img.Disk)}, disks...), v.Version.hardwareOf(img))
 		}
 		if img.Seed != "" {
-			disks = append(disks, client.Disk(img.Seed))
+			disks = append(disks, volume.Parse(img.Seed))
 		}
 	}
 	if !pcFirmware {
@@ -147,11 +146,7 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 		return out, usageError{fmt.Errorf("%d disks are too many: give at most %d", n, most)}
 	}
 	for i, d := range disks {
-		size := v.Capacity
-		if i < len(v.Spec.Sizes) { // a cluster's record has them, and its VMs do not use the disk of an image
-			size = cmp.Or(v.Spec.Sizes[i], size)
-		}
-		if err := out.addDisk(string(d), fmt.Sprintf("tandem-%d", i), size); err != nil {
+		if err := out.addDisk(d, fmt.Sprintf("tandem-%d", i), cmp.Or(d.Options().Size, d.Size, v.Capacity)); err != nil {
 			return out, err
 		}
 	}
@@ -184,118 +179,47 @@ func (o *VM) add(d machine.Device, s site.Slot) {
 	o.Slots = append(o.Slots, s)
 }
 
-// disk is what --disk says.
-type disk struct {
-	url    string
-	reads  bool   // by the backup
-	size   uint64 // in bytes, as a daemon knows it; 0 if it doesn't say
-	mode   event.DiskMode
-	direct bool // past the page cache
-	raw    bool // whatever its first bytes look like
-	many   bool // VMs may write to it
-	bus    machine.Model
-
-	flushOne  bool // a flush does not wait for the backup
-	flushWait bool // the guest itself waits for the backup's flush
-}
-
-// diskOptions are what --disk may say after the path.
-var diskOptions = map[string]func(d *disk){
-	"reads=log":       func(d *disk) { d.reads = false },
-	"reads=backup":    func(d *disk) { d.reads = true },
-	"mode=shared":     func(d *disk) { d.mode = event.SharedDisk },
-	"mode=replicated": func(d *disk) { d.mode = max(d.mode, event.ReplicatedDisk) },
-	"flush=one":       func(d *disk) { d.flushOne = true },
-	"flush=both":      func(d *disk) { d.mode = event.ReplicatedFlush },
-	"flush=wait":      func(d *disk) { d.mode, d.flushWait = event.ReplicatedFlush, true },
-	"io=cached":       func(d *disk) {},
-	"io=direct":       func(d *disk) { d.direct = true },
-	"format=raw":      func(d *disk) { d.raw = true },
-	"writers=one":     func(d *disk) { d.many = false },
-	"writers=many":    func(d *disk) { d.many = true },
-}
-
-// parseDisk reads PATH-OR-URL[,OPTION...].
-func parseDisk(s string) (d disk, err error) {
-	d.url = s
-	for {
-		i := strings.LastIndexByte(d.url, ',')
-		if i < 0 {
-			return d, nil
-		}
-		option := d.url[i+1:]
-		set, known := diskOptions[option]
-		switch name, value, _ := strings.Cut(option, "="); {
-		case known:
-			set(&d)
-		case name == "reads" || name == "mode" || name == "flush" || name == "io" || name == "format" || name == "writers":
-			return d, fmt.Errorf("--disk %s: choose reads=log or backup, mode=shared or replicated, flush=one, both or wait, io=cached or direct, format=raw, writers=one or many", s)
-		case name == "bus":
-			if d.bus, err = vmspec.Bus(value); err != nil {
-				return d, fmt.Errorf("--disk %s: %w", s, err)
-			}
-		case name == "size":
-			if d.size, err = vmspec.ParseSize(value); err != nil {
-				return d, fmt.Errorf("--disk %s: %w", s, err)
-			}
-		default:
-			return d, nil // a comma of the path
-		}
-		d.url = d.url[:i]
+// addDisk adds a drive. It asks the disk for its size if that is 0.
+func (o *VM) addDisk(d volume.Disk, serial string, size uint64) (err error) {
+	options := d.Options()
+	device := machine.Device{Kind: machine.DiskDevice, Serial: serial, Model: d.Model()}
+	slot := site.Slot{Disk: d.Address(), Reads: options.BackupReads, FlushesWait: options.FlushWait}
+	if d.IsReplicated() {
+		options.Mode = event.ReplicatedDisk
 	}
-}
-
-func (o *VM) addDisk(s, serial string, size uint64) error {
-	d, err := parseDisk(s)
-	if err != nil {
-		return usageError{err}
+	if options.Mode.Own() && !options.FlushOne {
+		options.Mode = event.ReplicatedFlush
 	}
-	url := d.url
-	if url == client.EmptyDrive {
-		o.add(machine.Device{Kind: machine.DiskDevice, Serial: serial, Model: d.bus}, site.Slot{Drive: true})
+	switch err = d.CheckOptions(); {
+	case err != nil:
+	case d.IsEmpty():
+		o.add(device, site.Slot{Drive: true})
 		return nil
+	case d.IsNew(), d.IsReplicated() && size == 0:
+		err = errors.New("only a cluster can manage this kind of disk: use tandem create --disk replicated")
+	case d.IsReplicated():
+	case options.Mode.Own() && volume.IsShared(d.Volume()):
+		err = errors.New("a replicated disk must be a local file of each host: give a file, or leave out mode=replicated and flush=both")
+	case options.Direct && d.InStore():
+		err = errors.New("io=direct does not apply to an NBD export: start its server with tandem store --io direct instead")
+	case options.ManyWriters && !d.InStore():
+		err = errors.New("writers=many works only with an export of tandem store: give an nbd:// address, or leave out the option")
+	default:
+		slot.Mode, slot.Direct, slot.Raw, slot.Many = options.Mode, options.Direct, options.Raw, options.ManyWriters
 	}
-	if d.size > 0 {
-		size = d.size
-	}
-	if world.IsReplicated(url) {
-		return o.addReplicated(d, serial, size)
-	}
-	if d.mode.Own() && !d.flushOne {
-		d.mode = event.ReplicatedFlush
-	}
-	if d.mode.Own() && site.IsShared(url) {
-		return usageError{fmt.Errorf("--disk %s: a replicated disk must be a local file of each host: give a file, or leave out mode=replicated and flush=both", s)}
-	}
-	if d.direct && nbd.IsURL(url) {
-		return usageError{fmt.Errorf("--disk %s: io=direct does not apply to an NBD export: start its server with tandem store --io direct instead", s)}
-	}
-	if d.many && !nbd.IsURL(url) {
-		return usageError{fmt.Errorf("--disk %s: writers=many works only with an export of tandem store: give an nbd:// address, or leave out the option", s)}
+	if err != nil {
+		return usageError{fmt.Errorf("--disk %s: %w", d, err)}
 	}
 	if size == 0 {
-		if size, err = diskSize(url, d.raw); err != nil {
+		if size, err = diskSize(d); err != nil {
 			return err
 		}
 	}
-	slot := site.Slot{Disk: url, Reads: d.reads, Mode: d.mode, FlushesWait: d.flushWait, Direct: d.direct, Raw: d.raw, Many: d.many}
-	if d.mode.Own() {
+	if options.Mode.Own() {
 		slot.Size = size
 	}
-	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: d.mode, Model: d.bus}, slot)
-	return nil
-}
-
-// addReplicated adds a replicated disk that a cluster manages.
-func (o *VM) addReplicated(d disk, serial string, size uint64) error {
-	if size == 0 {
-		return usageError{fmt.Errorf("--disk %s: only a cluster can manage this kind of disk: use tandem create --disk replicated", d.url)}
-	}
-	mode := event.ReplicatedFlush
-	if d.flushOne {
-		mode = event.ReplicatedDisk
-	}
-	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: mode, Model: d.bus}, site.Slot{Disk: d.url, Reads: d.reads, FlushesWait: d.flushWait, Size: size})
+	device.Capacity, device.Disk = size, options.Mode
+	o.add(device, slot)
 	return nil
 }
 
@@ -312,15 +236,14 @@ func (v *Settings) addConsole(o *VM) {
 const otherSlots = 2
 
 // diskSize asks a disk for its size.
-func diskSize(url string, raw bool) (uint64, error) {
-	if nbd.IsURL(url) {
-		return nbdSize(url)
+func diskSize(d volume.Disk) (uint64, error) {
+	switch {
+	case d.InStore():
+		return nbdSize(d.Address())
+	case volume.IsShared(d.Volume()):
+		return d.Volume().Measure(context.Background())
 	}
-	o := filedisk.Options{ReadOnly: true, Raw: raw}
-	if device, ok := site.Device(url); ok {
-		url, o.Shared = device, true
-	}
-	f, err := filedisk.OpenFile(url, o)
+	f, err := filedisk.OpenFile(d.Address(), filedisk.Options{ReadOnly: true, Raw: d.Options().Raw})
 	if err != nil {
 		return 0, err
 	}

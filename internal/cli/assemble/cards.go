@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/route"
 	"tandem/internal/host/site"
@@ -22,7 +21,7 @@ const etherMTU = 1500
 
 // cards returns the VM's network cards, each with its MAC address.
 func (v *Settings) cards() []nic.Card {
-	return nic.WithMACs(vmspec.Cards(v.Spec), cmp.Or(v.mac, nic.MAC(v.Name, NetworkIndex)))
+	return nic.WithMACs(v.Spec.Cards, cmp.Or(v.mac, nic.MAC(v.Name, NetworkIndex)))
 }
 
 // addNetwork adds the network cards.
@@ -74,7 +73,7 @@ func (v *Settings) reconnect(devices []machine.Device) ([]site.Slot, error) {
 	if err := v.addNetwork(&net); err != nil {
 		return nil, err
 	}
-	given := vmspec.Cards(v.Spec)
+	given := v.Spec.Cards
 	var slots []site.Slot
 	for _, d := range devices {
 		if d.Kind != machine.NetDevice {

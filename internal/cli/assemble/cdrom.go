@@ -18,7 +18,7 @@ import (
 // addCDROM adds the CD-ROM drives, if the VM has any, and sets the boot order. They come after the other devices.
 func (v *Settings) addCDROM(o *VM) error {
 	if !o.Config.Boot.Mode.PCFirmware() {
-		if err := vmspec.CheckWithoutPCFirmware(v.Spec); err != nil {
+		if err := v.Spec.CheckWithoutPCFirmware(); err != nil {
 			return usageError{err}
 		}
 		return nil
@@ -27,13 +27,13 @@ func (v *Settings) addCDROM(o *VM) error {
 		if *given == "" {
 			continue
 		}
-		d, slot, err := v.cdrom(drive, vmspec.Disc(v.Spec, drive))
+		d, slot, err := v.cdrom(drive, v.Spec.Disc(drive))
 		if err != nil {
 			return err
 		}
 		o.add(d, slot)
 	}
-	o.Config.BootOrder = bootOrder(v.Spec, o.Config.Devices)
+	o.Config.BootOrder = bootOrder(v.Spec.PlainSettings, o.Config.Devices)
 	return nil
 }
 
@@ -80,7 +80,7 @@ func (v *Settings) resumedCDROM(drive int, was machine.Device) (machine.Device, 
 	name, _ := world.Disc(was.Medium)
 	switch {
 	case *v.Spec.CDROMs()[drive] != "":
-		return v.cdrom(drive, vmspec.Disc(v.Spec, drive))
+		return v.cdrom(drive, v.Spec.Disc(drive))
 	case name != "" && !filepath.IsAbs(name):
 		name = filepath.Join(v.DiscDir, name)
 	}
@@ -92,7 +92,7 @@ func (v *Settings) resumedCDROM(drive int, was machine.Device) (machine.Device, 
 }
 
 // bootOrder lists the slots of the devices that the firmware tries.
-func bootOrder(s client.Spec, devices []machine.Device) (slots []event.DeviceID) {
+func bootOrder(s client.PlainSettings, devices []machine.Device) (slots []event.DeviceID) {
 	kinds := map[string]machine.DeviceKind{vmspec.BootDisk: machine.DiskDevice, vmspec.BootCDROM: machine.CDROMDevice, vmspec.BootNetwork: machine.NetDevice}
 	for _, kind := range vmspec.BootOrder(s) {
 		for i, d := range devices {

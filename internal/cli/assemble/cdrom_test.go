@@ -21,7 +21,7 @@ func TestBootOrder(t *testing.T) {
 		s := vmspec.WithDefaults(client.Spec{CPUs: 1, Memory: 1 << 30, BootOrder: order})
 		if err := vmspec.Check(s, vmspec.Run); (err != nil) != (want == nil) {
 			t.Errorf("%q: %v", order, err)
-		} else if got := bootOrder(s, devices); err == nil && !slices.Equal(got, want) {
+		} else if got := bootOrder(s.PlainSettings, devices); err == nil && !slices.Equal(got, want) {
 			t.Errorf("%q: got the slots %v, want %v", order, got, want)
 		}
 	}

@@ -5,6 +5,7 @@ package assemble
 import (
 	"testing"
 
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 )
 
@@ -15,7 +16,7 @@ func TestFlushReachesBothCopies(t *testing.T) {
 		"replicated:3f9c0a51d2e7": event.ReplicatedFlush, "x.raw": event.SharedDisk,
 	} {
 		var vm VM
-		if err := vm.addDisk(disk, "", 1<<20); err != nil || vm.Config.Devices[0].Disk != want {
+		if err := vm.addDisk(volume.Parse(disk), "", 1<<20); err != nil || vm.Config.Devices[0].Disk != want {
 			t.Errorf("%s: %+v, %v", disk, vm.Config.Devices, err)
 		}
 	}

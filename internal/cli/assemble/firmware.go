@@ -11,7 +11,6 @@ import (
 	"slices"
 	"syscall"
 
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/process"
 	"tandem/internal/host/site"
 	"tandem/internal/image"
@@ -75,7 +74,7 @@ func (v *Settings) bootPCFirmware(out *VM, img *image.Image) (bool, error) {
 
 // checkPCFirmware refuses the settings that x86-64 firmware can't be combined with.
 func (v *Settings) checkPCFirmware(img *image.Image) error {
-	if err := vmspec.CheckPCFirmware(v.Spec); err != nil {
+	if err := v.Spec.CheckPCFirmware(); err != nil {
 		return usageError{err}
 	}
 	switch {

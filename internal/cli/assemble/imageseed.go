@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine"
 )
 
@@ -25,7 +26,7 @@ func (o *VM) AddSeed(path string) error {
 	if err != nil {
 		return err
 	}
-	size, err := diskSize(path, true)
+	size, err := diskSize(volume.Parse(",format=raw").At(volume.File{Path: path}))
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/host/nic"
 	"tandem/internal/image"
@@ -22,7 +21,7 @@ const NetworkIndex = 0
 
 // shared reports a network on which others see a MAC address that is derived from the VM's.
 func (v *Settings) shared() bool {
-	return slices.ContainsFunc(vmspec.Cards(v.Spec), func(c nic.Card) bool { return c.Shared() && c.MAC == [6]byte{} })
+	return slices.ContainsFunc(v.Spec.Cards, func(c nic.Card) bool { return c.Shared() && c.MAC == [6]byte{} })
 }
 
 // chooseMAC gives a VM of tandem run its MAC address. It follows from --name, as for any VM.
@@ -35,7 +34,7 @@ func (v *Settings) shared() bool {
 func (v *Settings) chooseMAC(img *image.Image, named bool) {
 	v.mac = nic.MAC(v.Name, NetworkIndex)
 	for i, c := range v.cards() {
-		if named || c.MAC == vmspec.Cards(v.Spec)[i].MAC { // its address is given
+		if named || c.MAC == v.Spec.Cards[i].MAC { // its address is given
 			holdMAC(c)
 		}
 	}
@@ -92,7 +91,7 @@ func (v *Settings) place(img *image.Image) string {
 	case img != nil:
 		path = img.Dir
 	case len(v.Spec.Disks) > 0:
-		path = string(v.Spec.Disks[0])
+		path = v.Spec.Disks[0].String()
 	default:
 		path = cmp.Or(v.Spec.Kernel, v.Spec.Firmware)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 	"tandem/internal/image"
 )
@@ -17,7 +18,7 @@ import (
 // copy of its image, or than a second that runs beside it on a network that both see.
 func TestMACOfUnnamed(t *testing.T) {
 	mac := func(img *image.Image, network string) [6]byte {
-		v := Settings{Name: "vm", Spec: client.Spec{Network: network}}
+		v := Settings{Name: "vm", Spec: vmspec.Parse(client.Spec{Network: network})}
 		v.chooseMAC(img, false)
 		return v.mac
 	}
@@ -33,7 +34,7 @@ func TestMACOfUnnamed(t *testing.T) {
 	if other := mac(shop, "tap:t2"); other == first {
 		t.Errorf("the copy has %x too", first)
 	}
-	named := Settings{Name: fmt.Sprint("web", os.Getpid()), Spec: client.Spec{Network: "switch:./s"}}
+	named := Settings{Name: fmt.Sprint("web", os.Getpid()), Spec: vmspec.Parse(client.Spec{Network: "switch:./s"})}
 	if named.chooseMAC(mail, true); named.mac != nic.MAC(named.Name, 0) {
 		t.Errorf("with a name it has %x", named.mac)
 	}
@@ -44,14 +45,14 @@ func TestMACOfUnnamed(t *testing.T) {
 func TestMACOfOldImage(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	img := &image.Image{Dir: t.TempDir()}
-	old := Settings{Name: fmt.Sprint("vm", os.Getpid()), Spec: client.Spec{Network: "user"}}
+	old := Settings{Name: fmt.Sprint("vm", os.Getpid()), Spec: vmspec.Parse(client.Spec{Network: "user"})}
 	common := nic.MAC(old.Name, 0)
 	if old.chooseMAC(img, false); old.mac != common {
 		t.Errorf("it has %x", old.mac)
 	}
 	nic.HoldMAC(common)
 	beside := old
-	beside.Spec.Network = "tap:t0"
+	beside.Spec.Cards = nic.Cards([]string{"tap:t0"})
 	beside.chooseMAC(img, false)
 	if beside.mac == common {
 		t.Error("it has the address of one that runs")

@@ -7,6 +7,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 )
 
@@ -16,9 +17,9 @@ func TestHardwareOfOlderVersions(t *testing.T) {
 		GuessedBuses: true, GuessedModels: true, Serial: "SN-1", LocalTime: true, TimeZone: "Europe/Paris", NoFreeze: true}}}
 	for version, want := range map[machineVersion]bool{0: true, 14: true, 13: false} {
 		h := version.hardwareOf(img)
-		s := client.Spec{Disks: vmspec.OnBuses([]client.Disk{"disk.raw"}, h)}
-		vmspec.Adopt(&s, h, nil)
-		if needs, _ := vmspec.NeedsHardware(s); needs != want || (s.RTC == "Europe/Paris") != want || s.GuestFreeze == nil || *s.GuestFreeze {
+		s := vmspec.Spec{Disks: vmspec.OnBuses(volume.ParseAll([]client.Disk{"disk.raw"}), h)}
+		s.Adopt(h, nil)
+		if needs, _ := s.NeedsHardware(); needs != want || (s.RTC == "Europe/Paris") != want || s.GuestFreeze == nil || *s.GuestFreeze {
 			t.Errorf("version %d gets %+v", version, s)
 		}
 	}

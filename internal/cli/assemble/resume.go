@@ -111,13 +111,13 @@ func (v *Settings) rewire(path string, cfg machine.Config) (out VM, err error) {
 			if len(disks) == 0 {
 				return out, usageError{fmt.Errorf("the snapshot has a disk of %d MiB in slot %d: give one --disk FILE for each disk, naming a new file to copy it to", d.Capacity>>20, i)}
 			}
-			slot.Disk, slot.ReadOnly = string(disks[0]), d.ReadOnly
-			if err := snapshot.CopyDisk(path, event.DeviceID(i), string(disks[0])); errors.Is(err, fs.ErrExist) {
+			slot.Disk, slot.ReadOnly = disks[0].String(), d.ReadOnly
+			if err := snapshot.CopyDisk(path, event.DeviceID(i), disks[0].String()); errors.Is(err, fs.ErrExist) {
 				return out, usageError{fmt.Errorf("--disk %s exists: name a new file to copy the snapshot's disk to", disks[0])}
 			} else if err != nil {
 				return out, err
 			}
-			made, disks = append(made, string(disks[0])), disks[1:]
+			made, disks = append(made, disks[0].String()), disks[1:]
 		case d.Kind == machine.CDROMDevice:
 			if out.Config.Devices[i], slot, err = v.resumedCDROM(slices.Index(drives, event.DeviceID(i)), d); err != nil {
 				return out, err

@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/ram"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 	"tandem/internal/machine"
 	"tandem/internal/services/netswitch"
@@ -31,9 +31,9 @@ func (v *Settings) Adopt(img *image.Image, f *pflag.FlagSet) error {
 	if img == nil {
 		return nil
 	}
-	v.Spec.Disks = slices.Concat(registry.Disks(img.MoreDisks), v.Spec.Disks)
-	vmspec.Adopt(&v.Spec, v.Version.hardwareOf(img), LeftToImage(f))
-	if err := vmspec.Check(v.Spec, v.In); err != nil {
+	v.Spec.Disks = slices.Concat(volume.ParseAll(img.MoreDisks), v.Spec.Disks)
+	v.Spec.Adopt(v.Version.hardwareOf(img), LeftToImage(f))
+	if err := vmspec.Check(v.Spec.Text(), v.In); err != nil {
 		return usageError{fmt.Errorf("with the hardware of the image %s: %w", img.Dir, err)}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"tandem/client"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 )
 
@@ -61,7 +62,7 @@ func TestUnifiedKernel(t *testing.T) {
 	} {
 		var out VM
 		out.Config.RAM, out.Config.Append = 64<<20, c.args
-		v := Settings{Spec: c.flags}
+		v := Settings{Spec: vmspec.Parse(c.flags)}
 		if err := v.boot(&out, c.img); err != nil {
 			t.Fatalf("%s: %v", c.what, err)
 		}

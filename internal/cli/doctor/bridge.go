@@ -69,7 +69,7 @@ func (d *Doctor) wantedBridges() map[string]int {
 		return wanted
 	}
 	for _, v := range d.cluster.vms {
-		for _, c := range vmspec.Cards(v.Spec) {
+		for _, c := range vmspec.Parse(v.Spec).Cards {
 			if cfg, _ := c.Tap(); cfg.Bridge != "" {
 				wanted[cfg.Bridge] = max(wanted[cfg.Bridge], cfg.MTU)
 			}

@@ -18,7 +18,7 @@ func (d *Doctor) failover(context.Context) (grade, found, remedy string) {
 	if d.cluster.unknown != nil {
 		return d.cluster.unchecked("the cluster's VMs").merge()
 	}
-	vms := slices.DeleteFunc(slices.Clone(d.cluster.vms), func(v client.VMInfo) bool { return !vmspec.TimersOf(v.Spec).Urgent })
+	vms := slices.DeleteFunc(slices.Clone(d.cluster.vms), func(v client.VMInfo) bool { return !vmspec.Parse(v.Spec).Timers().Urgent })
 	if len(vms) == 0 {
 		return gradeOK, "no VM has a --failover-time", ""
 	}
@@ -29,7 +29,7 @@ func judgeFailovers(vms []client.VMInfo, stall time.Duration) (grade, found, rem
 	var fs findings
 	fs.add(gradeOK, "", "this host wakes a thread up to %.1f ms late", 1000*stall.Seconds())
 	for _, v := range vms {
-		timers := vmspec.TimersOf(v.Spec)
+		timers := vmspec.Parse(v.Spec).Timers()
 		needs := fmt.Sprintf("%s needs %.0f of its %d ms", v.Name, 1000*v.FailoverSeconds, timers.Failover.Milliseconds())
 		switch {
 		case v.FailoverSeconds == 0:

@@ -22,7 +22,7 @@ import (
 // routed checks what this host needs for routed cards. Without such a VM, a fault is only a warning.
 func (d *Doctor) routed(ctx context.Context) (grade, found, remedy string) {
 	all, host := d.cluster.unchecked("the cluster's VMs"), d.cluster.server()
-	vms := slices.DeleteFunc(slices.Clone(d.cluster.vms), func(v client.VMInfo) bool { _, routed := vmspec.Route(v.Spec); return !routed || host == "" })
+	vms := slices.DeleteFunc(slices.Clone(d.cluster.vms), func(v client.VMInfo) bool { _, routed := vmspec.Parse(v.Spec).Route(); return !routed || host == "" })
 	if len(vms) == 0 {
 		if len(all) == 0 {
 			all.add(gradeOK, "", "this host's daemon lists no VM that has one")
@@ -36,7 +36,7 @@ func (d *Doctor) routed(ctx context.Context) (grade, found, remedy string) {
 	}
 	rules := firewallRules(ctx)
 	for _, v := range vms {
-		cfg, _ := vmspec.Route(v.Spec)
+		cfg, _ := vmspec.Parse(v.Spec).Route()
 		for _, ip := range cfg.Addresses {
 			facts := observeRouted(ctx, network, host, v, ip)
 			facts.private = cfg.Private

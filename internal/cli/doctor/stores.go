@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 )
 
 // stores finds the stores that serve VMs over a network without TLS. Such a store can't tell a VM from a stranger.
 func (d *Doctor) stores(context.Context) (grade, found, remedy string) {
 	fs := d.cluster.unchecked("the stores")
 	for _, v := range d.cluster.vms {
-		for _, disk := range v.Spec.Disks {
+		for _, disk := range volume.ParseAll(v.Spec.Disks) {
 			_, _, host := nbd.Opens(disk.Address())
 			ip, _ := netip.ParseAddr(host)
 			if strings.HasPrefix(disk.Address(), "nbd://") && host != "localhost" && !ip.IsLoopback() {

@@ -1094,30 +1094,15 @@
         "cpus": {"type":"integer"}
         "memory": {"type":"integer","format":"int64","description":"bytes"}
         "memory_target": {"type":"integer","format":"int64","description":"bytes of memory that the guest is asked to use (ballooning); 0 for all"}
-        "disks": {"items":{"type":"string"},"type":"array","description":"Replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or `empty` for an empty drive."}
-        "disk_sizes": {"items":{"type":"integer","format":"int64"},"type":"array","description":"bytes, as a protected disk tells them to its owner only"}
-        "network": {"type":"string","description":"The first network card: route:ADDRESS[,ADDRESS], route:private[,ADDRESS], switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an optional ,mac=ADDRESS and ,vlan=ID."}
         "service_port": {"type":"integer","description":"TCP port of the guest to monitor; samples report whether it accepts connections"}
         "terminal": {"type":"string","enum":["uart","virtio"]}
         "engine": {"type":"string","enum":["interpreter","jit","kvm"],"description":"A change from or to kvm needs the VM to be off."}
-        "timeout": {"type":"string","description":"detection timeout"}
-        "max_lag": {"type":"string","description":"greatest execution lag, 20ms to 5s"}
-        "hang_timeout": {"type":"string","description":"how long the primary's disk may hang before the VM fails over, 2s to 1h"}
         "host": {"type":"string","description":"the host on which the VM should preferably start"}
-        "labels": {"items":{"type":"string"},"type":"array"}
         "groups": {"items":{"type":"string"},"type":"array","description":"anti-affinity"}
         "spread": {"type":"string","enum":["prefer","require"]}
-        "failover_time": {"type":"string","description":"how long a failover may take; it chooses timeout and max_lag"}
-        "host_cpus": {"type":"string","description":"the CPUs of each host on which the copies run, such as 2-3"}
-        "more_networks": {"items":{"type":"string"},"type":"array","description":"The further network cards, written like network."}
         "backups": {"type":"integer","maximum":2,"minimum":1,"description":"Number of backups of a VM with FT. The default is 1."}
-        "service_address": {"type":"string","description":"What the operator expects of the guest. Package vmspec reads the checks."}
-        "checks": {"items":{"type":"string"},"type":"array","description":"as for --check"}
-        "check_commands": {"items":{"type":"string"},"type":"array","description":"as for --check-command"}
         "on_check_failure": {"type":"string","enum":["report","reboot"],"description":"empty means report"}
         "on_poweroff": {"type":"string","enum":["report","start"],"description":"likewise"}
-        "start_timeout": {"type":"string","description":"how long the guest's services may take to start before a failing check resets it; the default is 30m"}
-        "allow": {"items":{"type":"string"},"type":"array","description":"The rules of the VM's firewall, as for --allow. Without any, every packet reaches the guest."}
         "start_order": {"type":"integer","maximum":1000,"minimum":-1000,"description":"After a shutdown of the cluster, VMs with lower numbers start first."}
         "deletion_protection": {"type":"boolean","description":"The VM and its detached disks are not deleted, and it is not rewound or restored in place. Changing this needs the role admin."}
         "cdrom": {"type":"string","description":"Absolute path of the ISO image in the CD-ROM drive, or the word empty for a drive without a disc. Without this field the VM has no drive."}
@@ -1136,7 +1121,22 @@
         "on_crash": {"type":"string","enum":["report","reset"],"description":"What happens if the guest's kernel panics or its watchdog expires. A new VM gets reset; in an existing one, none means report."}
         "clone_rate": {"type":"integer","format":"int64","description":"Limit in bytes per second for copying the VM to a new backup."}
         "cpu_model": {"type":"string","description":"On KVM, the processor that the guest sees. The default is what the hosts share when the VM boots."}
+        "disks": {"items":{"type":"string"},"type":"array","description":"Replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or `empty` for an empty drive."}
+        "disk_sizes": {"items":{"type":"integer","format":"int64"},"type":"array","description":"bytes, as a protected disk tells them to its owner only"}
+        "network": {"type":"string","description":"The first network card: route:ADDRESS[,ADDRESS], route:private[,ADDRESS], switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an optional ,mac=ADDRESS and ,vlan=ID."}
+        "more_networks": {"items":{"type":"string"},"type":"array","description":"The further network cards, written like network."}
+        "allow": {"items":{"type":"string"},"type":"array","description":"The rules of the VM's firewall, as for --allow. Without any, every packet reaches the guest."}
+        "labels": {"items":{"type":"string"},"type":"array"}
+        "timeout": {"type":"string","description":"detection timeout"}
+        "max_lag": {"type":"string","description":"greatest execution lag, 20ms to 5s"}
+        "hang_timeout": {"type":"string","description":"how long the primary's disk may hang before the VM fails over, 2s to 1h"}
+        "failover_time": {"type":"string","description":"how long a failover may take; it chooses timeout and max_lag"}
         "max_delay": {"type":"string","description":"On KVM, how long an output may wait for others to share its checkpoint, 0s to 1s."}
+        "host_cpus": {"type":"string","description":"the CPUs of each host on which the copies run, such as 2-3"}
+        "service_address": {"type":"string","description":"that clients use; empty: the hosts find it"}
+        "checks": {"items":{"type":"string"},"type":"array","description":"as for --check"}
+        "check_commands": {"items":{"type":"string"},"type":"array","description":"as for --check-command"}
+        "start_timeout": {"type":"string","description":"how long the guest's services may take to start before a failing check resets it; the default is 30m"}
         "archive": {"type":"string","description":"the name of the archive that keeps the VM's history, or none"}
         "archive_keep": {"type":"string","description":"how long it keeps every second; the default is 168h"}
         "archive_daily": {"type":"string","description":"how long it keeps one moment of each day; the default is 720h, and 0s keeps none"}
@@ -1269,13 +1269,13 @@
         "ft": {"type":"boolean","description":"the VM should have a backup"}
         "made": {"type":"string","format":"date-time"}
         "move": {"$ref":"#/components/schemas/Move","description":"the newest that was asked for"}
-        "spec": {"$ref":"#/components/schemas/Spec"}
         "generation_id": {"type":"string","description":"GenerationID is the VM generation ID that its guest gets at each start. It is renewed when the VM's past is continued or copied. If it is empty, the guest gets its UUID."}
         "detached": {"items":{"$ref":"#/components/schemas/DetachedDisk"},"type":"array"}
         "disk_changes": {"items":{"$ref":"#/components/schemas/DiskChange"},"type":"array","description":"the latest changes, the oldest first"}
         "hardware_changes": {"items":{"$ref":"#/components/schemas/HardwareChange"},"type":"array","description":"The latest changes of disks, discs, links and the memory target; the last one is pending unless it is done or has an error."}
         "requests": {"items":{"type":"string"},"type":"array","description":"digests of the latest requests that had an Idempotency-Key"}
         "former_snapshots": {"items":{"type":"string"},"type":"array","description":"that earlier VMs of this name had left when it was created"}
+        "spec": {"$ref":"#/components/schemas/Spec"}
         "protected": {"type":"boolean"}
         "status": {"type":"string","description":"`protected`, or `not protected: ` and the reason"}
         "detail": {"type":"string"}

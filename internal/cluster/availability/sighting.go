@@ -9,6 +9,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/registry"
 )
 
 // Tests is what a server's own tests say of a VM's service. The status waits for several failures in a row, so it is too slow to date an outage.
@@ -55,7 +56,7 @@ type Sighting struct {
 const leastMaxAge = 10 * Second
 
 // Sight combines a server's own tests with the VM's status. Without etcd the status is not current, and does not count.
-func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
+func Sight(i *registry.VMInfo, current bool, own Tests, now Millis) Sighting {
 	s := Sighting{Tests: own, Told: Millis(i.Told) * Second}
 	s.MaxAge = max(s.MaxAge, leastMaxAge)
 	unplugged := i.Conditions.Has(condition.CardUnplugged) && i.Conditions.Has(condition.GuestSilent) // no address is tested then

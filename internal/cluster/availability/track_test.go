@@ -11,6 +11,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
 )
 
 const period = 5 * Second
@@ -36,7 +37,7 @@ func (s *server) check(answered bool, now Millis) {
 	s.tests.Checks, s.tests.MaxAge = true, 2*period
 }
 
-func (s *server) look(i *client.VMInfo, current bool, boot uint64, now Millis) {
+func (s *server) look(i *registry.VMInfo, current bool, boot uint64, now Millis) {
 	sighting := Sight(i, current, s.tests, now)
 	if sighting.Boot = boot; s.Note(sighting, now) {
 		s.journal, _ = json.Marshal(s.Track)
@@ -93,7 +94,7 @@ func TestRandomFaults(t *testing.T) {
 					if (now+s.phase)%period == 0 || s.tests.Result == Pending {
 						s.check(!down && !cut, now)
 					}
-					if s.look(&client.VMInfo{}, !cut, boot, now); !cut && random.IntN(30) == 0 {
+					if s.look(&registry.VMInfo{}, !cut, boot, now); !cut && random.IntN(30) == 0 {
 						s.store(&record)
 					}
 				}
@@ -127,12 +128,12 @@ func TestRandomFaults(t *testing.T) {
 	}
 }
 
-func vmWith(kinds ...client.ConditionKind) *client.VMInfo {
-	i := &client.VMInfo{}
+func vmWith(kinds ...client.ConditionKind) *registry.VMInfo {
+	i := &registry.VMInfo{}
 	for _, kind := range kinds {
 		i.Conditions = append(i.Conditions, condition.New("db", condition.Finding{Kind: kind}))
 	}
-	condition.Sum(i, condition.Proofs{Guest: client.Answer{Verdict: client.Yes}})
+	condition.Sum(&i.VMStatus, condition.Proofs{Guest: client.Answer{Verdict: client.Yes}})
 	return i
 }
 
@@ -140,7 +141,7 @@ func vmWith(kinds ...client.ConditionKind) *client.VMInfo {
 func TestScenes(t *testing.T) {
 	type stretch struct {
 		seconds Millis
-		vm      *client.VMInfo // nil: the daemon does not run
+		vm      *registry.VMInfo // nil: the daemon does not run
 		own     Result
 	}
 	well, off := vmWith(), vmWith(condition.Off)

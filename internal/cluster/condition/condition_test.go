@@ -25,7 +25,7 @@ func judged(mute client.ConditionKind, kinds ...client.ConditionKind) client.VMI
 	i := client.VMInfo{Conditions: List("db", found)}
 	Memory{}.With(Mute{Mute: client.Mute{Condition: client.ConditionID(mute, "db", "")}}).Apply(i.Conditions, time.Time{})
 	yes := client.Answer{Verdict: client.Yes}
-	Sum(&i, Proofs{Guest: yes, Backups: []Takeover{{Host: "b", Answer: yes}}})
+	Sum(&i.VMStatus, Proofs{Guest: yes, Backups: []Takeover{{Host: "b", Answer: yes}}})
 	return i
 }
 

@@ -23,7 +23,7 @@ type Takeover struct {
 }
 
 // Sum sets a VM's status, answers and detail from its conditions.
-func Sum(i *client.VMInfo, p Proofs) {
+func Sum(i *client.VMStatus, p Proofs) {
 	status := StatusOf(i.Conditions)
 	i.Paired = status == StatusProtected
 	if i.Paired && i.Conditions.Has(NoWitness) {

@@ -95,11 +95,7 @@ func (d *Dump) Variables(vm string) client.Variables {
 	return nil
 }
 
-// definitions are the prefixes of the records without which a Dump would start the wrong VMs, or start them wrongly.
-var definitions = []string{"nodes/", "vms/", "claims/", "states/", "trust/", "options/", "proofs/", "forks/", "origins/", "api-tokens/", "fence-devices/",
-	"archives/", "check-secrets/", "schedules/", "templates/", "power/", "address-agents/"}
-
-// Edition identifies the state of the records in definitions. When it changes, a new Dump is needed.
+// Edition identifies the state of the defining records. When it changes, a new Dump is needed.
 type Edition struct {
 	generation uint64
 	count      int

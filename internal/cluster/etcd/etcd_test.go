@@ -328,10 +328,10 @@ func testRegistry(t *testing.T, via Provider) {
 		return s
 	}
 	s, stale := load(), load()
-	if err := c.CreateVM(ctx, s, client.VM{Name: "vm", Revision: 1}, registry.Secrets{CA: []byte("x")}); err != nil {
+	if err := c.CreateVM(ctx, s, registry.VM{Name: "vm", Revision: 1}, registry.Secrets{CA: []byte("x")}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.CreateVM(ctx, stale, client.VM{Name: "vm"}, registry.Secrets{}); !errors.Is(err, ErrChanged) {
+	if err := c.CreateVM(ctx, stale, registry.VM{Name: "vm"}, registry.Secrets{}); !errors.Is(err, ErrChanged) {
 		t.Errorf("a second VM of the name: %v", err)
 	}
 	if err := c.SaveState(ctx, s, "vm", registry.State{Epoch: 1}); err != nil {

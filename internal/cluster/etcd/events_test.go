@@ -26,7 +26,7 @@ func TestNewVMHasNoEvents(t *testing.T) {
 		}
 	}
 	expect("web", 1)
-	if err := c.CreateVM(ctx, s, client.VM{Name: "web", Revision: 1}, registry.Secrets{}); err != nil {
+	if err := c.CreateVM(ctx, s, registry.VM{Name: "web", Revision: 1}, registry.Secrets{}); err != nil {
 		t.Fatal(err)
 	}
 	expect("web", 0)

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -19,11 +18,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/registry"
 )
-
-// prefixes are those of a Snapshot's records.
-var prefixes = []string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/", "fillings/", "schedules/", "templates/", "storage/",
-	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/", "progress/", "options/", "fence-devices/", "origins/",
-	"address-agents/"}
 
 const agentsKey = root + "address-agents/"
 
@@ -70,135 +64,6 @@ func isUnder(key string, prefixes []string) bool {
 	name, ours := strings.CutPrefix(key, root)
 	return ours && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) })
 }
-
-// decoder turns stored records into snapshots. Its snapshots share the records that have not changed, which it decodes only once.
-type decoder struct {
-	last, next map[*mvccpb.KeyValue]any // the records of the last snapshot, and of the one that is being made
-	vms        int                      // in the last snapshot
-}
-
-func (d *decoder) decode(kvs map[string]*mvccpb.KeyValue, revision int64) (*registry.Snapshot, error) {
-	s := &registry.Snapshot{Revision: revision, Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{},
-		States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{}, Tokens: map[string]client.APIToken{},
-		Mods: make(map[string]int64, len(kvs)), Stored: make(map[string][]byte, len(kvs)),
-		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{}, Archives: map[string]registry.Archive{}, FenceDevices: map[string]registry.FenceDevice{},
-		Beside: registry.Beside{Fillings: map[string]registry.Filling{}, Schedules: map[string]registry.Schedule{}, Templates: map[string]registry.Template{},
-			Verifications: map[string]registry.Verification{}, Forks: map[string]registry.Forks{}, ArchiveChecks: map[string]registry.ArchiveCheck{}, Proofs: map[string]registry.Proof{},
-			CheckSecrets: map[string]registry.CheckSecrets{}, AddressAgents: map[string]registry.AddressAgents{}}}
-	s.VMs = slices.Grow(s.VMs, d.vms)
-	d.next = make(map[*mvccpb.KeyValue]any, len(kvs))
-	_ = json.Unmarshal(kvs[identityKey].GetValue(), &s.Identity)
-	s.Failing = failingTargets(kvs[notificationsKey].GetValue())
-	for _, key := range slices.Sorted(maps.Keys(kvs)) {
-		if !isUnder(key, prefixes) {
-			continue
-		}
-		if err := d.take(s, kvs[key]); err != nil {
-			return nil, fmt.Errorf("etcd: record %s is damaged: %w", key, err)
-		}
-	}
-	if err := addProgress(s); err != nil {
-		return nil, err
-	}
-	d.last, d.vms = d.next, len(s.VMs)
-	return s, nil
-}
-
-func (d *decoder) take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
-	key := string(kv.Key)
-	s.Mods[key], s.Stored[key] = kv.ModRevision, kv.Value
-	parts := strings.Split(strings.TrimPrefix(key, root), "/")
-	switch kind, name := parts[0], parts[1]; {
-	case kind == "nodes":
-		return appendTo(d, &s.Nodes, kv)
-	case kind == "alive":
-		return decodeInto(d, s.Alive, name, kv)
-	case kind == "vms":
-		return appendTo(d, &s.VMs, kv)
-	case kind == "claims":
-		err := decodeInto(d, s.Claims, name, kv)
-		s.Claims[name] = fromStored(s.Claims[name])
-		return err
-	case kind == "fence-devices":
-		return decodeInto(d, s.FenceDevices, name, kv)
-	case kind == "origins":
-		return appendTo(d, &s.Origins, kv)
-	case kind == "options":
-		return decodeRecord(d, &s.Options, kv)
-	case kind == "states":
-		return decodeInto(d, s.States, name, kv)
-	case kind == "api-tokens":
-		return decodeInto(d, s.Tokens, name, kv)
-	case kind == "fillings":
-		return decodeInto(d, s.Fillings, name, kv)
-	case kind == "schedules":
-		return decodeInto(d, s.Schedules, name, kv)
-	case kind == "templates":
-		return decodeInto(d, s.Templates, name, kv)
-	case kind == "verifications":
-		return decodeInto(d, s.Verifications, name, kv)
-	case kind == "proofs":
-		return decodeInto(d, s.Proofs, name, kv)
-	case kind == "check-secrets":
-		return decodeInto(d, s.CheckSecrets, name, kv)
-	case kind == "address-agents":
-		return decodeInto(d, s.AddressAgents, name, kv)
-	case kind == "forks":
-		return decodeInto(d, s.Forks, name, kv)
-	case kind == "archives":
-		return decodeInto(d, s.Archives, name, kv)
-	case kind == "archive-checks":
-		return decodeInto(d, s.ArchiveChecks, name, kv)
-	case kind == "tasks":
-		t, err := decodeTask(kv)
-		s.Tasks = append(s.Tasks, t)
-		return err
-	case kind == "power":
-		return decodeRecord(d, &s.Shutdown, kv)
-	case kind == "conditions":
-		return decodeRecord(d, &s.Noted, kv)
-	case kind == "storage":
-		return decodeInto(d, s.Storage, name, kv)
-	case kind == "discards":
-		return decodeInto(d, s.Discards, name, kv)
-	case kind == "trust":
-		return decodeRecord(d, &s.Trust, kv)
-	case kind == "copies" && len(parts) == 3:
-		if s.Copies[name] == nil {
-			s.Copies[name] = map[string]registry.Copy{}
-		}
-		return decodeInto(d, s.Copies[name], parts[2], kv)
-	}
-	return nil
-}
-
-func appendTo[T any](d *decoder, list *[]T, kv *mvccpb.KeyValue) error {
-	var zero T
-	*list = append(*list, zero)
-	return decodeRecord(d, &(*list)[len(*list)-1], kv)
-}
-
-func decodeInto[T any](d *decoder, m map[string]T, name string, kv *mvccpb.KeyValue) error {
-	var v T
-	err := decodeRecord(d, &v, kv)
-	m[name] = v
-	return err
-}
-
-func decodeRecord[T any](d *decoder, to *T, kv *mvccpb.KeyValue) error {
-	record, known := d.last[kv].(*T)
-	if !known {
-		record = new(T)
-		if err := json.Unmarshal(kv.Value, record); err != nil {
-			return err
-		}
-	}
-	d.next[kv], *to = record, *record
-	return nil
-}
-
-// ofOneVM are the prefixes of the records whose keys continue with the name of a VM.
-var ofOneVM = []string{"vms/", "claims/", "states/", "copies/", "fillings/", "schedules/", "templates/", "verifications/", "proofs/", "check-secrets/"}
 
 // ChangedVMs returns the names of the VMs whose own records differ between two snapshots. only is false if other records differ too.
 func ChangedVMs(earlier, later *registry.Snapshot) (vms map[string]bool, only bool) {
@@ -283,7 +148,7 @@ func (c *Client) SaveTrust(ctx context.Context, s *registry.Snapshot, t registry
 }
 
 // CreateVM makes a VM; it fails if there is one of that name.
-func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v client.VM, secrets registry.Secrets) error {
+func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v registry.VM, secrets registry.Secrets) error {
 	if err := s.Free(v.Name); err != nil {
 		return err
 	}
@@ -295,7 +160,7 @@ func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v client.VM
 		append(dropDiscards(s, v), dropEvents(v.Name), dropDays(v.Name), putVariables(v.Name, v.Variables), clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))...)
 	if errors.Is(err, ErrChanged) {
 		if now, _ := c.Current(ctx); now != nil { // without it, the first error says enough
-			if other, exists := now.VM(v.Name); exists && !other.Made.Equal(v.Made) {
+			if other, exists := now.VM(v.Name); exists && !other.Is(v) {
 				return client.Failure{Code: http.StatusConflict, Err: now.Free(v.Name)}
 			}
 		}
@@ -304,37 +169,38 @@ func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v client.VM
 }
 
 // SaveVM changes what is wanted.
-func (c *Client) SaveVM(ctx context.Context, s *registry.Snapshot, v client.VM) error {
+func (c *Client) SaveVM(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
 	return c.swap(ctx, s, root+"vms/"+v.Name, v, dropDiscards(s, v)...)
 }
 
 // SaveMovedVM is SaveVM for a VM that has begun to use another disk. Its record must say so whatever the Rules are.
-func (c *Client) SaveMovedVM(ctx context.Context, s *registry.Snapshot, v client.VM) error {
+func (c *Client) SaveMovedVM(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
 	return c.replace(ctx, s, nil, root+"vms/"+v.Name, v, dropDiscards(s, v)...)
 }
 
 // SaveVMAndAgents is SaveVM, and replaces the VM's address agents in the same transaction. Their secrets must be those of s.
-func (c *Client) SaveVMAndAgents(ctx context.Context, s *registry.Snapshot, v client.VM, agents []registry.AddressAgent) error {
+func (c *Client) SaveVMAndAgents(ctx context.Context, s *registry.Snapshot, v registry.VM, agents []registry.AddressAgent) error {
 	key := agentsKey + v.Name
 	op := clientv3.OpDelete(key)
 	if len(agents) > 0 {
-		op = clientv3.OpPut(key, keepUnknown(s.Stored[key], registry.AddressAgents{Made: v.Made, Agents: agents}))
+		op = clientv3.OpPut(key, keepUnknown(storedSide(s, key, v), registry.AddressAgents{Agents: agents}))
 	}
 	return c.swapIf(ctx, s, []clientv3.Cmp{unchanged(key, s.Mods[key])}, root+"vms/"+v.Name, v, append(dropDiscards(s, v), op)...)
 }
 
 // SaveVMOfClaim is SaveVM, if the VM's claim is still that of the snapshot too.
-func (c *Client) SaveVMOfClaim(ctx context.Context, s *registry.Snapshot, v client.VM) error {
+func (c *Client) SaveVMOfClaim(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
 	claim := unchanged(claimKey(v.Name), s.Mods[claimKey(v.Name)])
 	return c.swapIf(ctx, s, []clientv3.Cmp{claim}, root+"vms/"+v.Name, v, dropDiscards(s, v)...)
 }
 
 // ForgetVM removes all of a VM but its claim and its events.
 func (c *Client) ForgetVM(ctx context.Context, s *registry.Snapshot, name string) error {
-	return c.swap(ctx, s, root+"vms/"+name, nil, clientv3.OpDelete(root+"secrets/"+name), clientv3.OpDelete(root+"check-secrets/"+name), putVariables(name, nil), dropDays(name),
-		clientv3.OpDelete(agentsKey+name), clientv3.OpDelete(root+"states/"+name), clientv3.OpDelete(root+"copies/"+name+"/", clientv3.WithPrefix()),
-		clientv3.OpDelete(root+"fillings/"+name), clientv3.OpDelete(root+"schedules/"+name), clientv3.OpDelete(root+"templates/"+name),
-		clientv3.OpDelete(root+"verifications/"+name), clientv3.OpDelete(root+"forks/"+name), clientv3.OpDelete(root+"proofs/"+name), clientv3.OpDelete(root+"archive-checks/"+name))
+	ops := []clientv3.Op{putVariables(name, nil), dropDays(name), clientv3.OpDelete(root+"copies/"+name+"/", clientv3.WithPrefix())}
+	for _, prefix := range append([]string{"secrets/", "states/"}, sides...) {
+		ops = append(ops, clientv3.OpDelete(root+prefix+name))
+	}
+	return c.swap(ctx, s, root+"vms/"+name, nil, ops...)
 }
 
 // Secrets reads a VM's certificates.

@@ -72,7 +72,7 @@ func (c *Client) Reseal(ctx context.Context, s *registry.Snapshot, open func(str
 		}
 		record, _ = registry.ChangeSecrets(record, open)
 		s.Mods[key], s.Stored[key] = kvs[key].ModRevision, kvs[key].Value
-		if err := c.swap(ctx, s, key, record); err != nil {
+		if err := c.replace(ctx, s, nil, key, record); err != nil {
 			return err
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"tandem/client"
 	"tandem/internal/cluster/registry"
 )
 
@@ -33,7 +32,7 @@ func (c *Client) SaveStorage(ctx context.Context, s *registry.Snapshot, host str
 			return err
 		}
 	}
-	return saveBeside(ctx, c, s, s.Storage, "storage/", host, st)
+	return c.Save(ctx, s, host, st)
 }
 
 // addProgress completes the hosts' reports. Progress counts only if it was written after the report.
@@ -52,12 +51,12 @@ func addProgress(s *registry.Snapshot) error {
 
 // SaveDiscard asks for a replicated disk to be deleted; nil ends the request.
 func (c *Client) SaveDiscard(ctx context.Context, s *registry.Snapshot, disk string, d *registry.Discard) error {
-	return saveBeside(ctx, c, s, s.Discards, "discards/", disk, d)
+	return c.Save(ctx, s, disk, d)
 }
 
 // dropDiscards withdraws the requests to delete disks that a VM keeps again, in the transaction that returns them to the VM.
 // Such a request would otherwise take effect when the disk next leaves the VM.
-func dropDiscards(s *registry.Snapshot, v client.VM) (ops []clientv3.Op) {
+func dropDiscards(s *registry.Snapshot, v registry.VM) (ops []clientv3.Op) {
 	for disk := range s.Discards {
 		if v.Keeps(disk) {
 			ops = append(ops, clientv3.OpDelete(root+"discards/"+disk))

@@ -20,7 +20,7 @@ import (
 // with the others in s. It reports whether the record takes anything of that kind which its stored form lacks, and returns an
 // error if that is not free.
 type Rules interface {
-	VM(ctx context.Context, s *registry.Snapshot, v client.VM) (takes bool, _ error)
+	VM(ctx context.Context, s *registry.Snapshot, v registry.VM) (takes bool, _ error)
 	Node(s *registry.Snapshot, n client.Node) (takes bool, _ error)
 	Agents(s *registry.Snapshot, vm string, r registry.AddressAgents) (takes bool, _ error)
 }
@@ -37,7 +37,7 @@ func (c *Client) check(ctx context.Context, s *registry.Snapshot, key string, re
 		return false, nil
 	}
 	switch r := record.(type) {
-	case client.VM:
+	case registry.VM:
 		return c.rules.VM(ctx, s, r)
 	case client.Node:
 		return c.rules.Node(s, r)

@@ -10,15 +10,15 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"tandem/client"
 	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/registry"
 )
 
 // A record keeps the fields of a later release, at any depth, and loses those that this release has cleared.
 func TestKeepUnknown(t *testing.T) {
 	const stored = `{"name":"db","future":18446744073709551615,"move":{"to":"b","why":"x"},"deleted":true,
 		"spec":{"cpus":1,"host":"a","tpm":{"version":2}},"detached":[{"disk":"one","tier":1},{"disk":"two","tier":2}]}`
-	var v client.VM
+	var v registry.VM
 	if err := json.Unmarshal([]byte(stored), &v); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,6 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/fork/splitbrain"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/host/control"
 )
 
@@ -195,7 +194,7 @@ func (m *Machine) endOutdated(s Sight, quorum bool) (actions []Action) {
 	for _, c := range s.Copies {
 		v, _ := s.Records.VM(c.VM)
 		isOutdated := c.Outdated || !quorum && slices.Contains(m.saved.Outlived, c.Token)
-		if isOutdated && c.isWaitingBackup() && !c.LeftBehind && specs.MayFork(v.Spec) {
+		if isOutdated && c.isWaitingBackup() && !c.LeftBehind && v.Spec.MayFork() {
 			actions = append(actions, Action{Kind: EndBackup, VM: c.VM, Token: c.Token})
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/host/control"
 	"tandem/internal/host/volume"
 )
@@ -40,7 +39,7 @@ type remains struct {
 }
 
 // after applies the actions to a VM, and takes the machines in off away.
-func (s Sight) after(v client.VM, off []string, actions []Action) remains {
+func (s Sight) after(v registry.VM, off []string, actions []Action) remains {
 	cl := s.Records.Claims[v.Name]
 	own, here := s.Copy(v.Name)
 	r := remains{servers: s.ServersLeft(off), hadCopy: here, runs: ShouldRun(s.Records, v),
@@ -66,14 +65,14 @@ func (s Sight) after(v client.VM, off []string, actions []Action) remains {
 
 // Forecast says what becomes of a VM after some actions, if the machines in off are off. The Fate is empty for a VM that should not
 // run. Without a quorum, the records must have this host's own disks.
-func (s Sight) Forecast(v client.VM, off []string, actions []Action) client.Forecast {
+func (s Sight) Forecast(v registry.VM, off []string, actions []Action) client.Forecast {
 	forecast := func(fate client.Fate, host, format string, args ...any) client.Forecast {
 		return client.Forecast{VM: v.Name, Fate: fate, Host: host, Text: fmt.Sprintf(format, args...)}
 	}
 	isWitness := func(name string) bool { h, _ := s.Records.Node(name); return h.Witness }
 	lost := cmp.Or(strings.Join(slices.DeleteFunc(slices.Clone(off), isWitness), " or "), "another server")
-	r, cl, replicated := s.after(v, off, actions), s.Records.Claims[v.Name], specs.MayFork(v.Spec)
-	shares := slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return volume.Of(d.Address()) != nil && !volume.Of(d.Address()).Forks() })
+	r, cl, replicated := s.after(v, off, actions), s.Records.Claims[v.Name], v.Spec.MayFork()
+	shares := slices.ContainsFunc(v.Spec.Disks, func(d volume.Disk) bool { return volume.IsShared(d.Volume()) })
 	const continues = "continues on %s without a reboot"
 	switch {
 	case r.serves:
@@ -110,7 +109,7 @@ func (s Sight) Forecast(v client.VM, off []string, actions []Action) client.Fore
 }
 
 // ShouldRun reports whether an operator expects a VM to serve.
-func ShouldRun(s *registry.Snapshot, v client.VM) bool {
+func ShouldRun(s *registry.Snapshot, v registry.VM) bool {
 	in := observe.InstanceOf(s, v)
 	isOff := in.Primary.State == cluster.PoweredOff && in.Revision >= cluster.Revision(v.Asked)
 	return v.Power && !v.Deleted && !isOff

@@ -8,7 +8,6 @@ import (
 
 	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/host/control"
 )
 
@@ -159,7 +158,7 @@ func (m *Machine) ForksOf(s Sight, f *Fork) map[string]registry.Fork {
 			}
 			cl = before
 		}
-		if specs.MayFork(v.Spec) {
+		if v.Spec.MayFork() {
 			forks[v.Name] = registry.Fork{Epoch: cl.Epoch, Claims: m.ForkAt(s, v.Name, cl).Claims}
 		}
 	}

@@ -12,17 +12,16 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
 
 // addressRules find where a VM's routed addresses arrive, and what is wrong with their agents.
-func (ev *vmEvidence) addressRules(i *client.VMInfo) (list []condition.Finding) {
+func (ev *vmEvidence) addressRules(i *registry.VMInfo) (list []condition.Finding) {
 	sv, s := ev.Survey, ev.snapshot
 	if s == nil {
 		return nil
 	}
-	card, _ := vmspec.Route(i.Spec)
+	card, _ := i.Spec.Route()
 	for _, address := range card.Public() {
 		of := client.RoutedAddress{VM: i.Name, Address: address}
 		agent, primary := s.AgentOf(i.VM, address), s.Claims[i.Name].Node
@@ -89,17 +88,17 @@ func (ev *vmEvidence) witnessMisses() bool {
 
 // isSilentAt reports whether a guest does not answer its own host at a routed address, and whether that has lasted. A LAN
 // sends no packets to such an address, so a lack of packets says nothing about the network.
-func isSilentAt(s *registry.Snapshot, v client.VM, address netip.Addr) (silent, steady bool) {
+func isSilentAt(s *registry.Snapshot, v registry.VM, address netip.Addr) (silent, steady bool) {
 	claim := s.Claims[v.Name]
 	report := s.Alive[claim.Node].Health
 	if report == nil || report.Evidence[v.Name].Owner != claim.Owner {
 		return false, false
 	}
-	card := slices.IndexFunc(vmspec.Cards(v.Spec), func(c nic.Card) bool { return slices.Contains(c.Network().Addresses(), address) })
+	card := slices.IndexFunc(v.Spec.Cards, func(c nic.Card) bool { return slices.Contains(c.Network().Addresses(), address) })
 	f := report.Evidence[v.Name].Find(client.TestAddress, registry.Segment{Card: card})
 	unanswered := f.Result == client.Failed || f.Result == client.Ignored
 	answersOnlyElsewhere := f.Passes() && !slices.Contains(f.Answering, address)
-	silent = unanswered || answersOnlyElsewhere || vmspec.Cards(v.Spec)[card].Down
+	silent = unanswered || answersOnlyElsewhere || v.Spec.Cards[card].Down
 	return silent, silent && (f.Steady || f.Result == "")
 }
 
@@ -144,7 +143,7 @@ func AddressesThrough(s *registry.Snapshot, host string, now time.Time) (list []
 		return nil
 	}
 	for _, v := range s.VMs {
-		card, _ := vmspec.Route(v.Spec)
+		card, _ := v.Spec.Route()
 		primary := s.Claims[v.Name].Node
 		if !s.Copies[v.Name][primary].Alive {
 			continue

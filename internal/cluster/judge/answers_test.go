@@ -13,6 +13,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // pair is a protected VM with its primary on a and its backup on b, and evidence that all is well.
@@ -25,7 +26,7 @@ var guestIP = netip.MustParseAddr("10.0.0.50")
 func newPair() pair {
 	s := &registry.Snapshot{
 		Nodes:  []client.Node{{Name: "a"}, {Name: "b"}},
-		VMs:    []client.VM{{Name: "db", Power: true, FT: true, Spec: client.Spec{Network: "tap:db0,bridge=br0"}}},
+		VMs:    []registry.VM{{Name: "db", Power: true, FT: true, Spec: vmspec.Parse(client.Spec{Network: "tap:db0,bridge=br0"})}},
 		Claims: map[string]registry.Claim{"db": {Node: "a", Owner: "a"}},
 		Copies: map[string]map[string]registry.Copy{"db": {}},
 		Alive:  map[string]registry.Alive{},
@@ -59,8 +60,8 @@ func (p pair) set(hosts string, r client.Result, tests ...client.Test) (changed 
 	return changed
 }
 
-func (p pair) judge() (client.VMInfo, cluster.Instance) {
-	i := client.VMInfo{VM: p.VMs[0],
+func (p pair) judge() (registry.VMInfo, cluster.Instance) {
+	i := registry.VMInfo{VM: p.VMs[0],
 		Primary: &client.CopyInfo{Node: "a", State: "running"}, Backup: &client.CopyInfo{Node: "b", State: "protected"}}
 	in := cluster.Instance{Primary: cluster.Copy{Host: "a", State: cluster.Running}, Backup: cluster.Copy{Host: "b", State: cluster.Protected}}
 	sv := SurveyOf(p.Snapshot, noon.Add(time.Second))
@@ -122,7 +123,7 @@ func TestWaitingCopyKnowsNoAnswer(t *testing.T) {
 	p := newPair()
 	p.set("a", client.Failed, client.TestAddress, client.TestPing)
 	for waits, want := range map[bool]client.Verdict{false: client.No, true: client.NotKnown} {
-		i := client.VMInfo{VM: p.VMs[0], Primary: &client.CopyInfo{Node: "a", State: "running"}}
+		i := registry.VMInfo{VM: p.VMs[0], Primary: &client.CopyInfo{Node: "a", State: "running"}}
 		sv := SurveyAlone("a", p.Nodes, p.Alive["a"].Health, noon)
 		f := FactsOf(p.Snapshot, i.VM, nil).Alone()
 		if waits {
@@ -146,7 +147,7 @@ func TestAddressConflict(t *testing.T) {
 		e := all["db"]
 		e.Addresses = []registry.GuestAddress{{IP: ip}}
 		all["db"], all["web"] = e, e
-		p.VMs = append(p.VMs, client.VM{Name: "web", Power: true, Spec: client.Spec{Network: network}})
+		p.VMs = append(p.VMs, registry.VM{Name: "web", Power: true, Spec: vmspec.Parse(client.Spec{Network: network})})
 		p.Claims["web"], p.Copies["web"] = p.Claims["db"], p.Copies["db"]
 		if i, _ := p.judge(); strings.Contains(i.Detail, "10.0.0.50") != conflict || !i.Protected {
 			t.Errorf("%s: %s; %s", network, i.Status, i.Detail)

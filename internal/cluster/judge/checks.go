@@ -30,7 +30,7 @@ func (ev *vmEvidence) allChecks() (list []serviceCheck) {
 	if port := ev.vm.Spec.Service; port != 0 {
 		list = append(list, serviceCheck{name: vmspec.PortCheck, title: fmt.Sprintf("port %d", port), overLAN: true})
 	}
-	for _, c := range vmspec.ServiceChecks(ev.vm.Spec) {
+	for _, c := range ev.vm.Spec.Checks() {
 		list = append(list, serviceCheck{name: c.Name, title: "the check " + c.Name, digest: c.Digest() + ev.proof.Secrets[c.Secret].ID,
 			overLAN: c.Protocol != vmspec.Command, warns: c.Warns})
 	}

@@ -22,8 +22,8 @@ func (p pair) check(f registry.Finding) { p.checkAs(redisCheck, f) }
 
 func (p pair) checkAs(text string, f registry.Finding) {
 	spec := &p.VMs[0].Spec
-	spec.Checks, spec.OnCheckFailure = []string{text}, vmspec.Reboot
-	f.Test, f.Setting, f.Steady = client.TestCheck, vmspec.ServiceChecks(*spec)[0].Digest(), true
+	*spec = spec.Edit(func(s *client.Spec) { s.Checks, s.OnCheckFailure = []string{text}, vmspec.Reboot })
+	f.Test, f.Setting, f.Steady = client.TestCheck, spec.Checks()[0].Digest(), true
 	p.add("a", f)
 	p.add("b", f)
 	proof := p.Proofs["db"]
@@ -112,7 +112,7 @@ func TestShownAddress(t *testing.T) {
 		"one is given":          {"10.0.0.7", "10.0.0.50 10.0.0.7", "10.0.0.7"},
 	} {
 		p := newPair()
-		p.VMs[0].Spec.ServiceAddress = c.serviceAddress
+		p.VMs[0].Spec.ServiceAddress, _ = netip.ParseAddr(c.serviceAddress)
 		f := p.set("a", client.Passed, client.TestAddress)[0]
 		for ip := range strings.FieldsSeq(c.answering) {
 			f.Answering = append(f.Answering, netip.MustParseAddr(ip))
@@ -200,7 +200,8 @@ func TestFailoverTime(t *testing.T) {
 		warnings int
 	}{{"", 0, 0, 0}, {"", 0.125, 550 * time.Millisecond, 0}, {"50ms", 0.125, 280 * time.Millisecond, 1}, {"", 1, 2300 * time.Millisecond, 1}} {
 		p := newPair()
-		p.VMs[0].Spec.FailoverTime, p.Nodes = c.setting, append(p.Nodes, client.Node{Name: "w", Witness: true, FlushSeconds: c.flush})
+		p.VMs[0].Spec = p.VMs[0].Spec.Edit(func(s *client.Spec) { s.FailoverTime = c.setting })
+		p.Nodes = append(p.Nodes, client.Node{Name: "w", Witness: true, FlushSeconds: c.flush})
 		took, found := SurveyOf(p.Snapshot, noon).evidenceOf(p.VMs[0], "a", registry.Proof{}).failoverTime(Facts{voters: []string{"a", "b", "w"}})
 		if took != c.want || len(found) != c.warnings {
 			t.Errorf("%+v: %v, %+v", c, took, found)

@@ -11,8 +11,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 )
 
 // usedAddress is an address on one LAN.
@@ -24,14 +22,14 @@ type usedAddress struct {
 
 // usedAddresses lists the addresses at which a guest has been answering for a while, so an address that keepalived moves between
 // two guests is no conflict. On a network where no host asks the guest, it lists the address that the guest has last used.
-func (sv Survey) usedAddresses(v client.VM) (list []usedAddress) {
+func (sv Survey) usedAddresses(v registry.VM) (list []usedAddress) {
 	host := sv.snapshot.Claims[v.Name].Node
 	c := sv.snapshot.Copies[v.Name][host]
 	if !v.Power || !c.Alive || sv.reports[host] == nil {
 		return nil
 	}
 	e := sv.reports[host].Evidence[v.Name]
-	for card, spec := range specs.CardsOf(v) {
+	for card, spec := range v.Cards() {
 		segment := spec.Segment()
 		asked := slices.ContainsFunc(e.Findings, func(f registry.Finding) bool { return f.Test == client.TestAddress && f.Card == card })
 		connected := segment != "" && !spec.Down
@@ -45,7 +43,7 @@ func (sv Survey) usedAddresses(v client.VM) (list []usedAddress) {
 			}
 		}
 	}
-	if serviceAddress := vmspec.ServiceAddress(v.Spec); serviceAddress.IsValid() {
+	if serviceAddress := v.Spec.ServiceAddress; serviceAddress.IsValid() {
 		list = slices.DeleteFunc(list, func(a usedAddress) bool { return a.ip != serviceAddress })
 	}
 	return list
@@ -83,7 +81,7 @@ func (sv Survey) mayUseAny(vm string, list []usedAddress) bool {
 }
 
 // findConflicts returns, for each of some VMs, the addresses that it shares with another one of them.
-func (sv Survey) findConflicts(vms []client.VM) map[string][]client.Component {
+func (sv Survey) findConflicts(vms []registry.VM) map[string][]client.Component {
 	users, all := map[usedAddress]string{}, map[string][]client.Component{}
 	for _, v := range vms {
 		for _, a := range sv.usedAddresses(v) {

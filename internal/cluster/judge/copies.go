@@ -12,10 +12,11 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/paths"
+	"tandem/internal/cluster/registry"
 )
 
 // copyRules find what is missing of a VM's copies, according to the planner.
-func copyRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
+func copyRules(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 	plan := f.Plan
 	if plan.Word == cluster.IsStarting && backupCannotStart(i) {
 		plan.Word, plan.Hold = cluster.NeedsBackup, cluster.NoHold
@@ -64,7 +65,7 @@ func isRunning(c *client.CopyInfo) bool {
 }
 
 // backupCannotStart reports whether the backup was ordered before its host was known to be out of reach.
-func backupCannotStart(i *client.VMInfo) bool {
+func backupCannotStart(i *registry.VMInfo) bool {
 	if i.Backup == nil || i.Next != nil {
 		return false
 	}
@@ -74,7 +75,7 @@ func backupCannotStart(i *client.VMInfo) bool {
 }
 
 // lostMachines names the hosts, witnesses and links of a VM that are down.
-func lostMachines(i *client.VMInfo) (text string) {
+func lostMachines(i *registry.VMInfo) (text string) {
 	for _, c := range i.Health {
 		if _, isMachine := machineKinds[c.Kind]; isMachine && c.State == client.Down {
 			text = client.Joined(text, c.String())

@@ -10,10 +10,11 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
 )
 
 // dataRules find what is wrong with a VM's disks and snapshots.
-func dataRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
+func dataRules(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 	add := func(kind client.ConditionKind, summary, evidence string) {
 		list = append(list, condition.Finding{Kind: kind, Summary: summary, Evidence: evidence})
 	}
@@ -52,7 +53,7 @@ func dataRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
 }
 
 // repairRule finds the hosts whose copy of the disks had damage that the last verification repaired.
-func repairRule(i *client.VMInfo) (list []condition.Finding) {
+func repairRule(i *registry.VMInfo) (list []condition.Finding) {
 	v := cmp.Or(i.Verification, &client.Verification{}).Completed
 	for _, c := range i.DiskCopies {
 		if v != nil && v.Repaired[c.Host] > 0 {

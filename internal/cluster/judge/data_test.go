@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"tandem/client"
+	"tandem/internal/cluster/registry"
 )
 
 // Repaired sectors are a warning about the host that had them, for as long as it has a copy.
 func TestRepairedSectors(t *testing.T) {
-	i := &client.VMInfo{DiskCopies: []client.DiskCopy{{Host: "a"}, {Host: "b"}}}
+	i := &registry.VMInfo{DiskCopies: []client.DiskCopy{{Host: "a"}, {Host: "b"}}}
 	if got := idsOf(repairRule(i)); got != "" {
 		t.Errorf("before a verification: %q", got)
 	}

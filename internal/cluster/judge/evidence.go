@@ -12,7 +12,7 @@ import (
 )
 
 // addEvidence lists the tests behind a VM's two answers.
-func (ev *vmEvidence) addEvidence(i *client.VMInfo) {
+func (ev *vmEvidence) addEvidence(i *registry.VMInfo) {
 	for _, o := range ev.hosts {
 		for f := range o.asked.All {
 			ofGuest := f.Test.AsksGuest() || f.Test == client.TestCheck

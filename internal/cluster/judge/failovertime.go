@@ -11,7 +11,6 @@ import (
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 )
 
 // slowFailover is the factor by which a failover may exceed the VM's failover time without a warning.
@@ -49,8 +48,8 @@ func (ev *vmEvidence) failoverTime(f Facts) (time.Duration, []condition.Finding)
 }
 
 // alarmRule finds a VM that has had so many false alarms that it runs with a longer timeout, or would if it could.
-func alarmRule(i *client.VMInfo, f Facts) []condition.Finding {
-	wanted := vmspec.TimersOf(i.Spec)
+func alarmRule(i *registry.VMInfo, f Facts) []condition.Finding {
+	wanted := i.Spec.Timers()
 	if !f.Primary.Alive || !i.FT || !f.alarms.AreMany(wanted.Timeout) {
 		return nil
 	}

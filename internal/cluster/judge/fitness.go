@@ -14,6 +14,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/ft"
+	"tandem/internal/host/volume"
 )
 
 // This file tells the planner which hosts are unfit for a VM. The planner then moves the VM's copies away from them.
@@ -50,10 +51,9 @@ type need struct {
 	grace   time.Duration
 }
 
-func needsOf(s client.Spec) (list []need) {
-	hang, _ := time.ParseDuration(s.HangTimeout)
-	longer := max(hang-time.Duration(ft.DefaultHangTimeout), 0)
-	for key, t := range TargetsOf([]client.VM{{Spec: s}}) {
+func needsOf(s vmspec.Spec) (list []need) {
+	longer := max(s.Timers().Hang-time.Duration(ft.DefaultHangTimeout), 0)
+	for key, t := range TargetsOf([]registry.VM{{Spec: s}}) {
 		switch t.Kind {
 		case client.KindBridge, client.KindUplink:
 			list = append(list, need{key, bridgeGrace})
@@ -71,7 +71,7 @@ func needsOf(s client.Spec) (list []need) {
 }
 
 // ObserveFitness tells the planner which hosts can't serve a VM.
-func (sv Survey) ObserveFitness(v client.VM, in *cluster.Instance) {
+func (sv Survey) ObserveFitness(v registry.VM, in *cluster.Instance) {
 	for _, n := range needsOf(v.Spec) {
 		if in.Primary.State == cluster.Running && sv.failsEverywhere(n.subject) {
 			continue
@@ -186,7 +186,7 @@ func (ev *vmEvidence) fallbackHost(r reach) string {
 
 // StartHost returns the host on which a VM should start, if that matters. That is the host in its settings. But while some host is
 // known to cut the guest off, and the settings name no other, it is the last host on which the guest was reached.
-func StartHost(s *registry.Snapshot, v client.VM) string {
+func StartHost(s *registry.Snapshot, v registry.VM) string {
 	p := s.Proof(v)
 	bad := slices.AppendSeq(slices.Clone(p.Suspects), maps.Keys(p.Barred))
 	namesGoodHost := v.Spec.Host != "" && !slices.Contains(bad, v.Spec.Host)
@@ -197,8 +197,8 @@ func StartHost(s *registry.Snapshot, v client.VM) string {
 }
 
 // drives lists the drives of the hosts that run a copy of a VM with replicated disks.
-func (sv Survey) drives(i *client.VMInfo, f Facts) (list []client.Component) {
-	if !slices.ContainsFunc(i.Spec.Disks, vmspec.HasReplicatedAddress) {
+func (sv Survey) drives(i *registry.VMInfo, f Facts) (list []client.Component) {
+	if !slices.ContainsFunc(i.Spec.Disks, volume.Disk.IsReplicated) {
 		return nil
 	}
 	for _, c := range sv.onEachHost(i, f, client.Component{Kind: client.KindDrive}) {
@@ -230,7 +230,7 @@ func ObserveCopies(copies map[string]registry.Copy, in *cluster.Instance) {
 }
 
 // WhyUnfit says which of a host's checks fails for something that a VM needs; it is empty if none does.
-func WhyUnfit(s client.Spec, checks []registry.Check) (why string) {
+func WhyUnfit(s vmspec.Spec, checks []registry.Check) (why string) {
 	needs := needsOf(s)
 	for _, check := range checks {
 		if check.Trouble != "" && slices.ContainsFunc(needs, func(n need) bool { return n.subject == check.Subject }) {

@@ -10,6 +10,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // A host is unfit at once, but its primary is given up only after a grace period, and only for a host that has
@@ -39,7 +40,7 @@ func TestFitness(t *testing.T) {
 		spec.HangTimeout = c.hang
 		in := cluster.Instance{Primary: cluster.Copy{Host: "a"}}
 		alive := map[string]registry.Alive{"a": {Health: &registry.Report{Checks: c.a}}, "b": {Health: &registry.Report{Checks: c.b}}}
-		SurveyOf(&registry.Snapshot{Alive: alive}, now).ObserveFitness(client.VM{Spec: spec}, &in)
+		SurveyOf(&registry.Snapshot{Alive: alive}, now).ObserveFitness(registry.VM{Spec: vmspec.Parse(spec)}, &in)
 		if !slices.Equal(in.Unfit, c.unfit) || in.Ailing != c.ailing {
 			t.Errorf("%s: unfit %v, ailing %v", name, in.Unfit, in.Ailing)
 		}

@@ -10,7 +10,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 )
 
 // Some warnings rest on what one copy or one daemon has seen. Its successor has not seen that yet, so a rule that finds nothing
@@ -20,7 +19,7 @@ import (
 // inquiry is what can show that the cause of a warning has ended. The warning's own rule has found nothing.
 type inquiry struct {
 	*vmEvidence
-	info  *client.VMInfo
+	info  *registry.VMInfo
 	facts Facts
 	held  condition.Held
 }
@@ -42,7 +41,7 @@ var hasEnded = map[client.ConditionKind]func(inquiry) bool{
 // outlastStop are the kinds whose causes are in the disks or in the archive.
 var outlastStop = []client.ConditionKind{condition.GuestLowSpace, condition.ArchiveBehind, condition.ArchiveAtRisk}
 
-func isOff(i *client.VMInfo) bool { return !i.Power || i.Off() }
+func isOff(i *registry.VMInfo) bool { return !i.Power || i.Off() }
 
 // isDamage reports whether a warning matters while the VM is off too, because the archive may be needed then.
 func isDamage(h condition.Held) bool {
@@ -50,7 +49,7 @@ func isDamage(h condition.Held) bool {
 }
 
 // heldRule finds the stored warnings that still stand. A host without a current view speaks only of what it sees itself.
-func (ev *vmEvidence) heldRule(i *client.VMInfo, f Facts) (list []condition.Finding) {
+func (ev *vmEvidence) heldRule(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 	if ev.snapshot == nil {
 		return nil
 	}
@@ -124,7 +123,7 @@ func (q inquiry) answersAtAddress() bool {
 
 // knowsAllAddresses needs the other VM too, which has the same warning.
 func (q inquiry) knowsAllAddresses() bool {
-	return !slices.ContainsFunc(q.snapshot.VMs, func(v client.VM) bool {
+	return !slices.ContainsFunc(q.snapshot.VMs, func(v registry.VM) bool {
 		shares := slices.ContainsFunc(q.facts.noted.Held[v.Name], func(h condition.Held) bool { return h.Kind == q.held.Kind && h.Subject == q.held.Subject })
 		return shares && v.Power && len(q.usedAddresses(v)) == 0
 	})
@@ -132,7 +131,7 @@ func (q inquiry) knowsAllAddresses() bool {
 
 func (q inquiry) addressArrives() bool {
 	ip, _ := netip.ParseAddr(q.held.Subject)
-	card, _ := vmspec.Route(q.info.Spec)
+	card, _ := q.info.Spec.Route()
 	if !slices.Contains(card.Public(), ip) || q.snapshot.AgentOf(q.vm, ip).ID == "" {
 		return true
 	}

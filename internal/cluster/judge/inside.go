@@ -11,6 +11,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
 )
 
 // hindranceRules find what tandem is doing to a running guest at an operator's request, if that may make the guest's checks fail.
@@ -34,7 +35,7 @@ func (ev *vmEvidence) hindranceRules(f Facts) (list []condition.Finding) {
 var alwaysFull = []string{"squashfs", "erofs", "cramfs", "romfs", "iso9660", "cd9660", "cdfs", "udf"}
 
 // guestSpaceRule finds the guest's file systems that are filling up.
-func guestSpaceRule(i *client.VMInfo, f Facts) (list []condition.Finding) {
+func guestSpaceRule(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 	for _, fs := range cmp.Or(i.Agent, &client.GuestInfo{}).FileSystems {
 		_, was := f.noted.Since[client.ConditionID(condition.GuestLowSpace, i.Name, fs.MountPoint)]
 		if isShort(float64(fs.Free), float64(fs.Total), was) && !slices.Contains(alwaysFull, strings.ToLower(fs.Type)) {

@@ -16,11 +16,11 @@ import (
 // A put-back keeps a guest from being reset, and its end begins the guest's start timeout.
 func TestPutBackHinders(t *testing.T) {
 	s := recordstest.ThreeCopies()
-	s.VMs[0].Spec = client.Spec{Service: 80, OnCheckFailure: vmspec.Reboot}
+	s.VMs[0].Spec = vmspec.Parse(client.Spec{Service: 80, OnCheckFailure: vmspec.Reboot})
 	s.Proofs = map[string]registry.Proof{}
 	grace := func(kind client.TaskKind) registry.Grace {
 		s.Tasks = []registry.Task{{Task: client.Task{Kind: kind, VM: "vm"}}}
-		sv, i := SurveyOf(s, noon), client.VMInfo{VM: s.VMs[0], Primary: &client.CopyInfo{Node: "a"}}
+		sv, i := SurveyOf(s, noon), registry.VMInfo{VM: s.VMs[0], Primary: &client.CopyInfo{Node: "a"}}
 		sv.Describe(&i, FactsOf(s, i.VM, nil))
 		s.Proofs["vm"], _ = sv.GraceOf(&i)
 		return s.Proofs["vm"].Grace
@@ -39,7 +39,7 @@ func TestGuestSpace(t *testing.T) {
 		noted condition.Memory
 		want  int
 	}{{kind: "ext4", free: 9, want: 1}, {kind: "ext4", free: 12}, {"ext4", 12, warned, 1}, {"ext4", 15, warned, 0}, {kind: "squashfs"}, {kind: "CDFS"}} {
-		i := client.VMInfo{VM: client.VM{Name: "db"}, Agent: &client.GuestInfo{FileSystems: []client.GuestFileSystem{{MountPoint: "/", Type: c.kind, Total: 100, Free: c.free}}}}
+		i := registry.VMInfo{VM: registry.VM{Name: "db"}, Agent: &client.GuestInfo{FileSystems: []client.GuestFileSystem{{MountPoint: "/", Type: c.kind, Total: 100, Free: c.free}}}}
 		if found := guestSpaceRule(&i, Facts{noted: c.noted}); len(found) != c.want {
 			t.Errorf("%+v: %v", c, found)
 		}

@@ -30,7 +30,7 @@ func (p Plans) PastOutageItem(o registry.ComponentOutage) notify.Item {
 }
 
 // DownItem describes a VM that is down, and says whether it could fail over.
-func (p Plans) DownItem(i *client.VMInfo) notify.Item {
+func (p Plans) DownItem(i *registry.VMInfo) notify.Item {
 	item := p.vmItem(notify.Down, i, i.Name+" is down", reportedAs(notify.Down, i.Conditions.Unmuted()))
 	switch {
 	case isNotRunning(i):
@@ -47,14 +47,14 @@ func (p Plans) DownItem(i *client.VMInfo) notify.Item {
 }
 
 // WaitingItem describes a VM on a host without etcd. That host knows only that its own copy waits for a claim.
-func (p Plans) WaitingItem(i *client.VMInfo) notify.Item {
+func (p Plans) WaitingItem(i *registry.VMInfo) notify.Item {
 	item := p.vmItem(notify.Down, i, i.Name+" is down unless another host runs it", reportedAs(notify.Down, i.Conditions))
 	item.Title, item.Excuse = i.Name+" may be down", p.ofDown(i)
 	return item
 }
 
 // UnprotectedItem describes a VM that lacks protection. If that only follows from its being down, the item repeats DownItem.
-func (p Plans) UnprotectedItem(i *client.VMInfo) notify.Item {
+func (p Plans) UnprotectedItem(i *registry.VMInfo) notify.Item {
 	about := i.Conditions.Unmuted().Where(func(c client.Condition) bool { return condition.Withholds(c) && c.Severity != client.SeverityCritical })
 	item := p.vmItem(notify.Unprotected, i, i.Name+" is "+i.Status, about)
 	lacksFailover := i.FailoverWorks.Verdict == client.No
@@ -82,7 +82,7 @@ func (p Plans) UnprotectedItem(i *client.VMInfo) notify.Item {
 }
 
 // unknownItem describes a lasting doubt.
-func (p Plans) unknownItem(i *client.VMInfo, c client.Condition) notify.Item {
+func (p Plans) unknownItem(i *registry.VMInfo, c client.Condition) notify.Item {
 	m := condition.Of(c.Kind)
 	title := "it is not known whether " + i.Name + " could fail over"
 	if m.Affects == condition.Guest {
@@ -93,7 +93,7 @@ func (p Plans) unknownItem(i *client.VMInfo, c client.Condition) notify.Item {
 	return item
 }
 
-func (p Plans) vmItem(kind notify.Kind, i *client.VMInfo, what string, about client.Conditions) notify.Item {
+func (p Plans) vmItem(kind notify.Kind, i *registry.VMInfo, what string, about client.Conditions) notify.Item {
 	var texts, lasting []string
 	for _, c := range about {
 		texts = append(texts, c.Text())

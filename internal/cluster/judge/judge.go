@@ -76,10 +76,10 @@ func SurveyOf(s *registry.Snapshot, now time.Time) Survey {
 }
 
 // SurveyFor is a cheaper SurveyOf that can describe only one VM.
-func SurveyFor(s *registry.Snapshot, now time.Time, v client.VM) Survey {
+func SurveyFor(s *registry.Snapshot, now time.Time, v registry.VM) Survey {
 	sv := surveyOfHosts(s, now)
 	if own := sv.usedAddresses(v); len(own) > 0 {
-		var rivals []client.VM
+		var rivals []registry.VM
 		for at := range s.VMs {
 			if sv.mayUseAny(s.VMs[at].Name, own) {
 				rivals = append(rivals, s.VMs[at])
@@ -195,7 +195,7 @@ func (sv Survey) server(kind, address string) client.Component {
 }
 
 // Components lists all nodes, then the stores and switches that the VMs use, then links.
-func (sv Survey) Components(vms []client.VMInfo) (list []client.Component) {
+func (sv Survey) Components(vms []registry.VMInfo) (list []client.Component) {
 	for _, h := range sv.nodes {
 		list = append(list, sv.Node(h))
 	}

@@ -12,6 +12,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // Nothing connects to these addresses: the tests give the results of the checks.
@@ -61,14 +62,14 @@ func (h healthCase) view() *View {
 	if h.network != "" {
 		spec.Network = h.network
 	}
-	i := client.VMInfo{VM: client.VM{Name: "db", Power: true, FT: true, Spec: spec},
+	i := registry.VMInfo{VM: registry.VM{Name: "db", Power: true, FT: true, Spec: vmspec.Parse(spec)},
 		Primary: &client.CopyInfo{Node: "a", State: "running"}, Backup: &client.CopyInfo{Node: "b", State: "protected"}}
 	if h.word == cluster.NeedsBackup {
 		i.Backup = nil
 	}
 	sv := SurveyOf(s, noon)
 	sv.Describe(&i, Facts{Plan: cluster.Status{Word: h.word}, copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, Primary: registry.Copy{Trouble: h.trouble, TroubleSlot: 1, DiskFull: h.full}})
-	v.VMs = []client.VMInfo{i}
+	v.VMs = []registry.VMInfo{i}
 	v.Components = sv.Components(v.VMs)
 	v.subjects = v.outageSubjects()
 	return v
@@ -120,9 +121,9 @@ func TestSinglePoints(t *testing.T) {
 	if got, want := fmt.Sprint(healthCase{}.view().VMs[0].SinglePoints), "[w, which has the "+testStore+" and the "+testSwitch+"]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	i := client.VMInfo{VM: client.VM{FT: true, Spec: client.Spec{Disks: []client.Disk{"block:/dev/sdz", "nbd://[::1]/x"}}}}
+	i := registry.VMInfo{VM: registry.VM{FT: true, Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{"block:/dev/sdz", "nbd://[::1]/x"}})}}
 	Survey{}.Describe(&i, Facts{voters: []string{"a"}})
-	want := "[::1, which has the store [::1]:10809 the storage behind /dev/sdz, which has disk 0 a, which has a vote that etcd needs for its quorum]"
+	want := "[::1, which has the store [::1]:10809 the storage behind block:/dev/sdz, which has disk 0 a, which has a vote that etcd needs for its quorum]"
 	if got := fmt.Sprint(i.SinglePoints); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -193,7 +194,7 @@ func TestHealthOfReplicatedDisks(t *testing.T) {
 		"new":            {true, nil, "unknown"},
 		"new without FT": {false, nil, "unknown, b"},
 	} {
-		i := client.VMInfo{VM: client.VM{Power: true, FT: c.ft, Spec: client.Spec{Disks: []client.Disk{"replicated:3f9c0a51d2e7"}}}, DiskCopies: c.copies}
+		i := registry.VMInfo{VM: registry.VM{Power: true, FT: c.ft, Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{"replicated:3f9c0a51d2e7"}})}, DiskCopies: c.copies}
 		sv := Survey{nodes: []client.Node{{Name: "a"}, {Name: "b"}}}
 		sv.Describe(&i, Facts{StartsOn: "b"})
 		got := i.Health[0].State

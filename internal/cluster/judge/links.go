@@ -9,6 +9,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/paths"
+	"tandem/internal/cluster/registry"
 )
 
 // The daemons probe the networks between them (cluster/paths). Each host publishes the results as checks, and a
@@ -91,7 +92,7 @@ func (sv Survey) lossRule() (list []condition.Finding) {
 
 // brokenLinks lists the links from a VM's primary that are down. If another network still works, the link is only
 // degraded for the VM. Links to hosts without a copy matter only while the VM lacks a backup.
-func (sv Survey) brokenLinks(i *client.VMInfo, paired bool) (broken []client.Component) {
+func (sv Survey) brokenLinks(i *registry.VMInfo, paired bool) (broken []client.Component) {
 	if !i.Power || !i.FT || i.Primary == nil {
 		return nil
 	}

@@ -47,7 +47,7 @@ func TestLinks(t *testing.T) {
 		for _, link := range all {
 			states = append(states, link.State)
 		}
-		i := client.VMInfo{VM: client.VM{Name: "db", Power: true, FT: true}, Primary: &client.CopyInfo{Node: "a"}, Backup: &client.CopyInfo{Node: "b"}}
+		i := registry.VMInfo{VM: registry.VM{Name: "db", Power: true, FT: true}, Primary: &client.CopyInfo{Node: "a"}, Backup: &client.CopyInfo{Node: "b"}}
 		sv.Describe(&i, Facts{Plan: cluster.Status{Word: cluster.IsStarting}})
 		named := strings.Contains(i.Detail, LinkName("a", "b", paths.First)+" is down")
 		if got := strings.Join(states, " "); got != c.states || i.Status != c.status.String() || named != (c.status == cluster.NeedsBackup) {

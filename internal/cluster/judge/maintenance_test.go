@@ -18,7 +18,7 @@ func TestMaintenanceAwaitsDismissedBackup(t *testing.T) {
 	for _, epoch := range []uint64{2, 3} {
 		for runs, want := range map[bool]client.Maintenance{true: client.MaintenanceEntering, false: client.MaintenanceReady} {
 			s := &registry.Snapshot{
-				Nodes: []client.Node{{Name: "a"}, b}, VMs: []client.VM{{Name: "db", Power: true}},
+				Nodes: []client.Node{{Name: "a"}, b}, VMs: []registry.VM{{Name: "db", Power: true}},
 				Alive:  map[string]registry.Alive{"a": {}, "b": {}},
 				Claims: map[string]registry.Claim{"db": {Epoch: epoch, Owner: "P", Node: "a"}},
 				States: map[string]registry.State{"db": {}},

@@ -36,7 +36,7 @@ func (sv Survey) ProofHost(vm string) string {
 }
 
 // Remember returns the proof of a running VM with all that the current evidence adds, and whether it has to be stored.
-func (sv Survey) Remember(v client.VM) (registry.Proof, bool) {
+func (sv Survey) Remember(v registry.VM) (registry.Proof, bool) {
 	ev := sv.evidenceOf(v, sv.snapshot.Claims[v.Name].Node, sv.snapshot.Proof(v))
 	p := ev.proof
 	p.Addresses, p.Neighbours, p.Passed, p.Suspects = slices.Clone(p.Addresses), slices.Clone(p.Neighbours), slices.Clone(p.Passed), slices.Clone(p.Suspects)
@@ -221,7 +221,7 @@ func (ev *vmEvidence) missesAnswer() bool {
 }
 
 // Accept mutes a VM's lasting doubts, and returns them as answers. A new address is learned instead.
-func Accept(s *registry.Snapshot, i *client.VMInfo, by string) (condition.Memory, registry.Proof, []client.Answer) {
+func Accept(s *registry.Snapshot, i *registry.VMInfo, by string) (condition.Memory, registry.Proof, []client.Answer) {
 	noted, p := s.Noted, s.Proof(i.VM)
 	var list []client.Answer
 	for _, c := range i.Conditions {

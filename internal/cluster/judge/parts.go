@@ -15,9 +15,8 @@ import (
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // partKinds are the conditions of the components that a VM cannot do without.
@@ -33,7 +32,7 @@ var partKinds = map[string]client.ConditionKind{
 }
 
 // partRule finds the components that are down. A VM that is off needs none.
-func partRule(i *client.VMInfo, primary registry.Copy) (list []condition.Finding) {
+func partRule(i *registry.VMInfo, primary registry.Copy) (list []condition.Finding) {
 	if !i.Power || i.Off() {
 		return nil
 	}
@@ -70,7 +69,7 @@ func failureOf(kind client.ConditionKind, c client.Component) condition.Finding 
 }
 
 // HostsOfCopies lists the hosts on which a copy of the VM runs or is about to run.
-func HostsOfCopies(i *client.VMInfo) (list []string) {
+func HostsOfCopies(i *registry.VMInfo) (list []string) {
 	for _, c := range i.Copies() {
 		if isRunning(c) && !slices.Contains(list, c.Node) {
 			list = append(list, c.Node)
@@ -81,7 +80,7 @@ func HostsOfCopies(i *client.VMInfo) (list []string) {
 
 // serverFor is the state of a store or switch for one VM. It is down if the host of either copy
 // cannot reach it; other hosts do not matter.
-func (sv Survey) serverFor(i *client.VMInfo, kind, address string) client.Component {
+func (sv Survey) serverFor(i *registry.VMInfo, kind, address string) client.Component {
 	c := sv.server(kind, address)
 	if c.State == client.Degraded && slices.ContainsFunc(HostsOfCopies(i), func(h string) bool { return sv.checks[c.Subject()][h].Trouble != "" }) {
 		c.State = client.Down
@@ -90,7 +89,7 @@ func (sv Survey) serverFor(i *client.VMInfo, kind, address string) client.Compon
 }
 
 // storage lists a VM's disks, then their stores.
-func (sv Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Component {
+func (sv Survey) storage(i *registry.VMInfo, primary registry.Copy) []client.Component {
 	var disks, stores []client.Component
 	for slot, disk := range i.Spec.Disks {
 		if disk.IsEmpty() {
@@ -106,7 +105,7 @@ func (sv Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Compo
 			if store.State == client.Down {
 				c.State, c.Since, c.Detail, c.Cause = client.Down, store.Since, "its store is down", store.Subject()
 			}
-		} else if site.IsReplicated(disk.Address()) && len(i.DiskCopies) > 0 {
+		} else if disk.IsReplicated() && len(i.DiskCopies) > 0 {
 			c = replicatedDisk(c, i)
 		} else if i.Primary != nil && i.Primary.State == cluster.Running.String() {
 			c.State = client.Up // the primary has opened it, and reports its errors
@@ -120,8 +119,8 @@ func (sv Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Compo
 }
 
 // network lists a VM's switch, or the bridge or uplink on the host of each copy.
-func (sv Survey) network(i *client.VMInfo, f Facts) (list []client.Component) {
-	for _, p := range vmspec.Paths(i.Spec) {
+func (sv Survey) network(i *registry.VMInfo, f Facts) (list []client.Component) {
+	for _, p := range i.Spec.Paths() {
 		if client.LeadsToLAN(p.Kind) {
 			list = append(list, sv.onEachHost(i, f, client.Component{Kind: p.Kind, Name: p.Name})...)
 		} else {
@@ -133,7 +132,7 @@ func (sv Survey) network(i *client.VMInfo, f Facts) (list []client.Component) {
 
 // onEachHost lists a local component, such as a bridge, once for the host of each copy. While the VM lacks a
 // backup the hosts of its former copies count too, because a broken part keeps a backup from starting.
-func (sv Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (list []client.Component) {
+func (sv Survey) onEachHost(i *registry.VMInfo, f Facts, part client.Component) (list []client.Component) {
 	hosts := HostsOfCopies(i)
 	if i.Power && i.FT && len(hosts) < 2 {
 		hosts = slices.AppendSeq(hosts, maps.Keys(f.copies))
@@ -154,7 +153,7 @@ func (sv Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (l
 
 // machines lists the hosts of a VM's copies and the witnesses. While the VM lacks protection, it
 // also lists the lost hosts that had a copy or a vote.
-func (sv Survey) machines(i *client.VMInfo, f Facts) (list []client.Component) {
+func (sv Survey) machines(i *registry.VMInfo, f Facts) (list []client.Component) {
 	lacking := i.Power && f.Plan.Word != cluster.IsProtected && f.Plan.Word != cluster.Disabled
 	for _, h := range sv.nodes {
 		c := sv.Node(h)
@@ -170,7 +169,7 @@ func (sv Survey) machines(i *client.VMInfo, f Facts) (list []client.Component) {
 }
 
 // singlePoints finds the machines that a VM cannot do without.
-func (sv Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePoint) {
+func (sv Survey) singlePoints(i *registry.VMInfo, f Facts) (list []client.SinglePoint) {
 	if p, ok := sv.onlyCopy(i, f.StartsOn); ok {
 		list = append(list, p)
 	}
@@ -187,8 +186,8 @@ func (sv Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePo
 		}
 	}
 	for slot, disk := range i.Spec.Disks {
-		if device, ok := site.Device(disk.Address()); ok {
-			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
+		if volume.IsShared(disk.Volume()) && !disk.InStore() {
+			add("the storage behind "+disk.Address(), "disk "+strconv.Itoa(slot))
 		}
 	}
 	hasTieBreaker := sv.snapshot != nil && sv.snapshot.IsPair()
@@ -201,17 +200,17 @@ func (sv Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePo
 }
 
 // affectedBy reports whether a component's outage costs the VM its protection or its service now.
-func affectedBy(i *client.VMInfo, subject string) bool {
+func affectedBy(i *registry.VMInfo, subject string) bool {
 	return i.Power && !i.Paired && isDown(i, subject)
 }
 
 // isDown reports whether one of a VM's components is down.
-func isDown(i *client.VMInfo, subject string) bool {
+func isDown(i *registry.VMInfo, subject string) bool {
 	return slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.State == client.Down && c.Subject() == subject })
 }
 
 // stuckTakeoverRule finds a backup that has won the claim, and waits for a store or a switch before it goes live.
-func stuckTakeoverRule(i *client.VMInfo, f Facts) []condition.Finding {
+func stuckTakeoverRule(i *registry.VMInfo, f Facts) []condition.Finding {
 	for _, part := range i.Health {
 		if part.State != client.Down || part.Kind != client.KindStore && part.Kind != client.KindSwitch {
 			continue

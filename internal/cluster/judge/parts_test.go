@@ -16,7 +16,7 @@ func TestStuckTakeover(t *testing.T) {
 		store, backup string
 		findings      int
 	}{{client.Down, control.Fencing, 1}, {client.Up, control.Fencing, 0}, {client.Down, control.Replaying, 0}} {
-		i := &client.VMInfo{Health: []client.Component{{Kind: client.KindStore, Name: "s", State: c.store}}}
+		i := &registry.VMInfo{Health: []client.Component{{Kind: client.KindStore, Name: "s", State: c.store}}}
 		if got := stuckTakeoverRule(i, Facts{copies: map[string]registry.Copy{"b": {Alive: true, State: c.backup}}}); len(got) != c.findings {
 			t.Errorf("%+v: %v", c, got)
 		}

@@ -63,7 +63,7 @@ func (p Plans) ofMachine(h client.Node) notify.Excuse {
 
 // ofComponent excuses machines and their links, and a store or switch on such a machine while no VM needs it.
 func (p Plans) ofComponent(c client.Component) notify.Excuse {
-	needed := func(i client.VMInfo) bool { return !i.Off() && affectedBy(&i, c.Subject()) }
+	needed := func(i registry.VMInfo) bool { return !i.Off() && affectedBy(&i, c.Subject()) }
 	if c.Machine != "" && !slices.ContainsFunc(p.view.VMs, needed) {
 		return p.ofMachine(nodeNamed(p.view.Nodes, c.Machine))
 	}
@@ -92,7 +92,7 @@ func (p Plans) OfQuorum(components []client.Component) notify.Excuse {
 }
 
 // ofDown excuses a VM that is down because it is being filled, started, stopped or rebooted.
-func (p Plans) ofDown(i *client.VMInfo) notify.Excuse {
+func (p Plans) ofDown(i *registry.VMInfo) notify.Excuse {
 	filling := i.Filling != nil && i.Filling.Over == ""
 	justStarted := i.Failures == 0 && p.now.Sub(time.Unix(i.Told, 0)).Abs() < startTime
 	lacksComponent := slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.State == client.Down })
@@ -107,7 +107,7 @@ func (p Plans) ofDown(i *client.VMInfo) notify.Excuse {
 }
 
 // waitsForReboot reports whether a VM could not leave a host that reboots, and so is being shut down or has been.
-func (p Plans) waitsForReboot(i *client.VMInfo) bool {
+func (p Plans) waitsForReboot(i *registry.VMInfo) bool {
 	if i.Primary != nil {
 		h := nodeNamed(p.view.Nodes, i.Primary.Node)
 		return h.Excused(p.now) && (h.Leaving() || isNotRunning(i))
@@ -124,12 +124,12 @@ func comesWithReboot(c client.Condition) bool {
 }
 
 // MayBePlanned reports whether Stopping or Changing could excuse that a VM lacks protection.
-func MayBePlanned(i *client.VMInfo) bool {
+func MayBePlanned(i *registry.VMInfo) bool {
 	return IsStarting(i) || slices.ContainsFunc(i.Conditions.Unmuted().Where(condition.Withholds), comesWithReboot)
 }
 
 // ofUnprotected excuses a VM that lacks only a backup or a vote, and has no fault that could be the reason.
-func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
+func (p Plans) ofUnprotected(i *registry.VMInfo) notify.Excuse {
 	faulty := func(c client.Component) bool {
 		if c.State != client.Down || c.Cause != "" {
 			return false

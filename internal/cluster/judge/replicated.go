@@ -7,11 +7,12 @@ import (
 	"slices"
 
 	"tandem/client"
-	"tandem/internal/cluster/vmspec"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/volume"
 )
 
 // usableCopies lists the hosts whose copy of the VM's replicated disks is usable.
-func usableCopies(i *client.VMInfo) (hosts []string) {
+func usableCopies(i *registry.VMInfo) (hosts []string) {
 	for _, c := range i.DiskCopies {
 		if c.Usable() {
 			hosts = append(hosts, c.Host)
@@ -21,7 +22,7 @@ func usableCopies(i *client.VMInfo) (hosts []string) {
 }
 
 // replicatedDisk sets the state of a replicated disk from the states of its copies.
-func replicatedDisk(c client.Component, i *client.VMInfo) client.Component {
+func replicatedDisk(c client.Component, i *registry.VMInfo) client.Component {
 	usable := usableCopies(i)
 	lost := slices.IndexFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.State == client.DiskCurrent && c.HostDown })
 	switch {
@@ -37,7 +38,7 @@ func replicatedDisk(c client.Component, i *client.VMInfo) client.Component {
 
 // onlyCopy returns the single point of failure of a VM whose replicated disks are, or will be,
 // current on one host only. It is temporary if the VM has FT and there is a host for a second copy.
-func (sv Survey) onlyCopy(i *client.VMInfo, startsOn string) (p client.SinglePoint, ok bool) {
+func (sv Survey) onlyCopy(i *registry.VMInfo, startsOn string) (p client.SinglePoint, ok bool) {
 	hosts := 0
 	for _, h := range sv.nodes {
 		if !h.Witness && sv.Node(h).State != client.Down {
@@ -46,7 +47,7 @@ func (sv Survey) onlyCopy(i *client.VMInfo, startsOn string) (p client.SinglePoi
 	}
 	p = client.SinglePoint{Roles: []string{"the only current copy of its replicated disks"}, Temporary: i.FT && hosts > 1}
 	switch usable := usableCopies(i); {
-	case !slices.ContainsFunc(i.Spec.Disks, vmspec.IsReplicated), len(usable) > 1:
+	case !slices.ContainsFunc(i.Spec.Disks, volume.Disk.IsReplicated), len(usable) > 1:
 		return p, false
 	case len(usable) == 1:
 		p.Machine = usable[0]

@@ -48,7 +48,7 @@ type Restart struct {
 //
 // A boot, a new primary and the end of a hindrance all begin the grace, because a service may have to recover after each of them.
 // The grace ends when all checks have passed since it began.
-func (sv Survey) GraceOf(i *client.VMInfo) (registry.Proof, bool) {
+func (sv Survey) GraceOf(i *registry.VMInfo) (registry.Proof, bool) {
 	p, claim := sv.snapshot.Proof(i.VM), sv.snapshot.Claims[i.Name]
 	was := p.Grace
 	if i.Spec.OnCheckFailure != vmspec.Reboot || i.Primary == nil {
@@ -83,7 +83,7 @@ func (ev *vmEvidence) allPassed(showsPass func(registry.Finding) bool) bool {
 }
 
 // RestartOf returns the restart that is due for a VM, if there is one. Only the host that has its claim may ask.
-func (sv Survey) RestartOf(i *client.VMInfo) (Restart, bool) {
+func (sv Survey) RestartOf(i *registry.VMInfo) (Restart, bool) {
 	var r Restart
 	r.Proof, _ = sv.GraceOf(i)
 	pause := firstStartPause
@@ -113,7 +113,7 @@ func (sv Survey) RestartOf(i *client.VMInfo) (Restart, bool) {
 func (ev *vmEvidence) whyReboot(list client.Conditions) string {
 	grace := ev.proof.Grace
 	starting := !grace.Since.IsZero()
-	if grace.Hindered || starting && ev.now.Sub(grace.Since) < vmspec.StartTimeout(ev.vm.Spec) {
+	if grace.Hindered || starting && ev.now.Sub(grace.Since) < ev.vm.Spec.Timers().Start {
 		return ""
 	}
 	for _, c := range ev.serviceChecks() {

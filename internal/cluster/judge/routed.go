@@ -12,7 +12,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/route"
 )
@@ -128,7 +127,7 @@ func (ev *vmEvidence) pathVariant(in registry.Segment) condition.Variant {
 // withRoutedVariant words the findings of a silent guest whose only card is routed. tandem is its DHCP server. And while the daemon of
 // its primary's host is away, nobody asks the guest directly, and no packet that has entered at another server reaches it.
 func (ev *vmEvidence) withRoutedVariant(list []condition.Finding) []condition.Finding {
-	cfg, routed := vmspec.Route(ev.vm.Spec)
+	cfg, routed := ev.vm.Spec.Route()
 	if !routed || len(ev.cards) != 1 {
 		return list
 	}
@@ -172,6 +171,6 @@ func (ev *vmEvidence) unusedRule() (list []condition.Finding) {
 
 // hasAgents reports whether an agent moves each of the routed card's addresses.
 func (ev *vmEvidence) hasAgents() bool {
-	cfg, _ := vmspec.Route(ev.vm.Spec)
+	cfg, _ := ev.vm.Spec.Route()
 	return ev.snapshot != nil && !slices.ContainsFunc(cfg.Addresses, func(ip netip.Addr) bool { return ev.snapshot.AgentOf(ev.vm, ip).ID == "" })
 }

@@ -6,9 +6,8 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
 )
 
 // How the hosts check their targets.
@@ -27,7 +26,7 @@ type Target struct {
 }
 
 // TargetsOf lists what the VMs use, by subject.
-func TargetsOf(vms []client.VM) map[string]Target {
+func TargetsOf(vms []registry.VM) map[string]Target {
 	all := map[string]Target{}
 	add := func(kind, name, address string, exports ...string) {
 		key := client.Subject(kind, name)
@@ -38,11 +37,11 @@ func TargetsOf(vms []client.VM) map[string]Target {
 			if store, export, ok := specs.StoreOf(disk); ok {
 				add(client.KindStore, store, disk.Address(), export)
 			}
-			if site.IsReplicated(disk.Address()) {
+			if disk.IsReplicated() {
 				add(client.KindDrive, "", "")
 			}
 		}
-		for _, p := range vmspec.Paths(v.Spec) {
+		for _, p := range v.Spec.Paths() {
 			add(p.Kind, p.Name, p.Address)
 		}
 	}

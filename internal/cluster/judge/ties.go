@@ -13,12 +13,11 @@ import (
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
 // tieRules find what follows from a primary's tie-breaker.
-func (sv Survey) tieRules(i *client.VMInfo, f Facts) []condition.Finding {
+func (sv Survey) tieRules(i *registry.VMInfo, f Facts) []condition.Finding {
 	if sv.snapshot == nil || !sv.snapshot.Claims[i.Name].Reserved {
 		return nil
 	}
@@ -42,7 +41,7 @@ func backupHearsPrimary(f Facts) bool {
 }
 
 // survives says which failures of a server a running VM would survive now.
-func (sv Survey) survives(i *client.VMInfo, f Facts) string {
+func (sv Survey) survives(i *registry.VMInfo, f Facts) string {
 	runs := i.Primary != nil && i.Primary.State == cluster.Running.String() && sv.alive[i.Primary.Node]
 	if !i.FT || !runs || sv.snapshot == nil {
 		return ""
@@ -51,7 +50,7 @@ func (sv Survey) survives(i *client.VMInfo, f Facts) string {
 	forwarded := i.Conditions.Where(func(c client.Condition) bool {
 		return c.Kind == condition.AddressMoving || c.Kind == condition.AddressElsewhere
 	})
-	_, routed := vmspec.Route(i.Spec)
+	_, routed := i.Spec.Route()
 	faults := i.Conditions.Where(func(c client.Condition) bool {
 		addressMayNotFollow := routed && c.Kind == condition.Unrehearsed && !condition.Accepted(c)
 		hindersFailover := condition.Withholds(c) && condition.Of(c.Kind).Affects&condition.Failover != 0
@@ -102,7 +101,7 @@ func (sv Survey) canBeFenced(host string) bool {
 // hasVMWithoutTieBreaker reports whether a server runs a VM with fault tolerance that has no tie-breaker. Such a server is never switched off.
 func (sv Survey) hasVMWithoutTieBreaker(host string) bool {
 	s := sv.snapshot
-	return slices.ContainsFunc(s.VMs, func(v client.VM) bool {
+	return slices.ContainsFunc(s.VMs, func(v registry.VM) bool {
 		primaryHere := s.Copies[v.Name][host].Alive && s.Claims[v.Name].Node == host
 		return v.FT && primaryHere && !s.Claims[v.Name].Reserved
 	})

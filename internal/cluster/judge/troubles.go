@@ -50,8 +50,8 @@ func (v *View) Troubles(l *notify.Ledger, outages []registry.ComponentOutage, p 
 }
 
 // vm returns an empty VM for a name that is unknown.
-func (v *View) vm(name string) (i client.VMInfo) {
-	if at := slices.IndexFunc(v.VMs, func(i client.VMInfo) bool { return i.Name == name && !i.Deleted }); at >= 0 {
+func (v *View) vm(name string) (i registry.VMInfo) {
+	if at := slices.IndexFunc(v.VMs, func(i registry.VMInfo) bool { return i.Name == name && !i.Deleted }); at >= 0 {
 		i = v.VMs[at]
 	}
 	return i
@@ -99,7 +99,7 @@ func (v *View) outageItems(l *notify.Ledger, o registry.ComponentOutage, p Plans
 	return []notify.Item{item}
 }
 
-func hasBeenPaired(i *client.VMInfo, l *notify.Ledger) bool {
+func hasBeenPaired(i *registry.VMInfo, l *notify.Ledger) bool {
 	if _, told := l.Told(notify.Unprotected, i.Name); told || i.Protected || slices.Contains(l.Guarded, i.Name) {
 		return true
 	}
@@ -108,7 +108,7 @@ func hasBeenPaired(i *client.VMInfo, l *notify.Ledger) bool {
 }
 
 // vmItems reports that a VM which should run is down, lacks protection, or has a doubt. A reported trouble ends only when a test passes again.
-func (p Plans) vmItems(i *client.VMInfo, l *notify.Ledger, guarded bool) (list []notify.Item) {
+func (p Plans) vmItems(i *registry.VMInfo, l *notify.Ledger, guarded bool) (list []notify.Item) {
 	guest := i.GuestAnswers
 	told, wasDown := l.Told(notify.Down, i.Name)
 	unproven := guest.Verdict == client.NotKnown && guest.Doubt != client.DoubtUnasked && !guest.Accepted
@@ -220,16 +220,16 @@ func whenMuted(item notify.Item, list client.Conditions) string {
 }
 
 // ShouldRun reports whether a VM is expected to serve. That includes a VM that has powered off and can't be started again.
-func ShouldRun(i *client.VMInfo) bool { return i.Power && (!i.Off() || isNotRunning(i)) }
+func ShouldRun(i *registry.VMInfo) bool { return i.Power && (!i.Off() || isNotRunning(i)) }
 
 // IsDown reports whether a VM should run and serves nobody, and nobody has muted that.
-func IsDown(i *client.VMInfo) bool {
+func IsDown(i *registry.VMInfo) bool {
 	return i.Power && i.Conditions.Level() == client.SeverityCritical
 }
 
 // IsStarting reports whether a VM lacks protection only because it or its backup is starting.
-func IsStarting(i *client.VMInfo) bool {
+func IsStarting(i *registry.VMInfo) bool {
 	return condition.StatusOf(i.Conditions) == condition.StatusStarting
 }
 
-func isNotRunning(i *client.VMInfo) bool { return i.Conditions.Has(condition.NotRunning) }
+func isNotRunning(i *registry.VMInfo) bool { return i.Conditions.Has(condition.NotRunning) }

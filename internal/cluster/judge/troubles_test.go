@@ -13,12 +13,13 @@ import (
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // scene is two hosts and a witness, and the protected VM db on b.
 type scene struct {
 	View
-	db       *client.VMInfo
+	db       *registry.VMInfo
 	found    []condition.Finding
 	changing []string
 	outages  []registry.ComponentOutage
@@ -33,7 +34,7 @@ type scene struct {
 func newScene() *scene {
 	yes := client.Answer{Verdict: client.Yes}
 	s := &scene{View: View{Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}},
-		VMs: []client.VMInfo{{VM: client.VM{Name: "db", Power: true, FT: true}, Protected: true, GuestAnswers: yes, FailoverWorks: yes,
+		VMs: []registry.VMInfo{{VM: registry.VM{Name: "db", Power: true, FT: true}, Protected: true, GuestAnswers: yes, FailoverWorks: yes,
 			Primary: &client.CopyInfo{Node: "b", State: cluster.Running.String()}}}}}
 	s.db, s.now = &s.VMs[0], noon
 	s.ledger = notify.Ledger{Targets: []client.NotifyTarget{{Name: "ops"}}, Guarded: []string{"db"}}
@@ -51,7 +52,7 @@ func (s *scene) has(f condition.Finding) {
 	s.found = append(s.found, f)
 	s.db.Conditions = condition.List("db", s.found)
 	s.Noted.Apply(s.db.Conditions, noon)
-	condition.Sum(s.db, condition.Proofs{Guest: yes("", noon), Backups: []condition.Takeover{{Answer: yes("", noon)}}})
+	condition.Sum(&s.db.VMStatus, condition.Proofs{Guest: yes("", noon), Backups: []condition.Takeover{{Answer: yes("", noon)}}})
 }
 
 func (s *scene) lack(kind client.ConditionKind) { s.has(condition.Finding{Kind: kind}) }
@@ -197,7 +198,7 @@ func TestNoFalseRelief(t *testing.T) {
 
 // A file system that hovers around the limit is short of space once, and stays so while its host or store is down.
 func TestLowSpace(t *testing.T) {
-	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}}, VMs: []client.VM{{Spec: client.Spec{Disks: []client.Disk{"nbd://nas:10809/db"}}}}}
+	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}}, VMs: []registry.VM{{Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{"nbd://nas:10809/db"}})}}}
 	var low []uint64
 	for _, free := range []uint64{50, 11, 9, 11, 8, 0, 14, 16, 12} {
 		s.Alive = nil

@@ -17,7 +17,7 @@ type View struct {
 	Revision   int64
 	Made       time.Time
 	Nodes      []client.Node
-	VMs        []client.VMInfo
+	VMs        []registry.VMInfo
 	Conditions client.Conditions // of the cluster
 	Noted      condition.Memory
 	Facts      map[string]Facts            // by VM
@@ -34,7 +34,7 @@ type View struct {
 
 // View makes a view of the survey's records and the VMs that it has described. The view shares no map with the
 // records, which a controller may go on to modify.
-func (sv Survey) View(vms []client.VMInfo, voters []string) *View {
+func (sv Survey) View(vms []registry.VMInfo, voters []string) *View {
 	s := sv.snapshot
 	v := &View{Revision: s.Revision, Made: sv.now, Nodes: slices.Clone(s.Nodes), VMs: vms, Facts: map[string]Facts{},
 		Components: sv.Components(vms), Targets: TargetsOf(s.VMs), reports: map[string]*registry.Report{}}
@@ -55,16 +55,16 @@ func (sv Survey) View(vms []client.VMInfo, voters []string) *View {
 }
 
 // VM returns a VM by name.
-func (v *View) VM(name string) (client.VMInfo, bool) {
+func (v *View) VM(name string) (registry.VMInfo, bool) {
 	if at, exists := v.positions[name]; exists {
 		return v.VMs[at], true
 	}
-	return client.VMInfo{}, false
+	return registry.VMInfo{}, false
 }
 
 // tested lists the service, the taps and the addresses of a VM that should run. Each is up if its test passes now, and otherwise
 // unknown. An outage ends only when its component is up.
-func (sv Survey) tested(i *client.VMInfo, proof registry.Proof) (list []client.Component) {
+func (sv Survey) tested(i *registry.VMInfo, proof registry.Proof) (list []client.Component) {
 	if !i.Power || i.Off() {
 		return nil
 	}

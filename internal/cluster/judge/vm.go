@@ -13,7 +13,6 @@ import (
 	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 )
 
 // Facts are what a VM's conditions depend on, apart from its VMInfo and the checks.
@@ -43,7 +42,7 @@ type Facts struct {
 }
 
 // FactsOf collects the facts of a VM that the records hold.
-func FactsOf(s *registry.Snapshot, v client.VM, voters []string) Facts {
+func FactsOf(s *registry.Snapshot, v registry.VM, voters []string) Facts {
 	f := Facts{copies: maps.Clone(s.Copies[v.Name]), voters: voters, proof: s.Proof(v), noted: s.Noted, setAside: observe.SetAsideCopies(s, v.Name)}
 	if c := f.copies[s.Claims[v.Name].Node]; c.Alive {
 		f.Primary = c
@@ -52,7 +51,7 @@ func FactsOf(s *registry.Snapshot, v client.VM, voters []string) Facts {
 	f.damage = observe.DamageOf(s, v)
 	f.started = s.States[v.Name].Epoch
 	_, f.puttingBack = s.TaskOf(v.Name, client.TaskPutBack)
-	if len(specs.ReplicatedDisks(v.Spec)) > 0 && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) == 0 {
+	if len(v.Spec.ReplicatedDisks()) > 0 && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) == 0 {
 		f.away, f.lost = observe.WhereDisksAre(s, v), observe.HasLostDisks(s, v)
 	}
 	return f
@@ -64,12 +63,12 @@ func (f Facts) Alone() Facts {
 }
 
 // poweredOffUnasked reports whether a VM is off only because its guest has powered off.
-func poweredOffUnasked(s *registry.Snapshot, v client.VM) bool {
+func poweredOffUnasked(s *registry.Snapshot, v registry.VM) bool {
 	return s.Copies[v.Name][s.Claims[v.Name].Node].Unasked && v.Power && !observe.IsOn(s, v)
 }
 
 // Describe completes a VM: what it depends on, its conditions, and the status and answers that follow from the conditions.
-func (sv Survey) Describe(i *client.VMInfo, f Facts) {
+func (sv Survey) Describe(i *registry.VMInfo, f Facts) {
 	ev := sv.evidenceOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node, f.proof)
 	links := sv.brokenLinks(i, f.Plan.Word == cluster.IsProtected)
 	i.Health = slices.Concat(sv.storage(i, f.Primary), sv.drives(i, f), sv.network(i, f), ev.components(), sv.conflicts[i.Name], links, sv.machines(i, f))
@@ -100,7 +99,7 @@ func (sv Survey) Describe(i *client.VMInfo, f Facts) {
 	i.Conditions = condition.List(i.Name, condition.Standing(found))
 	f.noted.Apply(i.Conditions, sv.now)
 	muteAccepted(i.Conditions, f.proof)
-	condition.Sum(i, proofs)
+	condition.Sum(&i.VMStatus, proofs)
 	i.Survives = sv.survives(i, f)
 	i.Health = append(i.Health, guestComponents(i)...)
 	ev.addEvidence(i)
@@ -127,7 +126,7 @@ func muteAccepted(list client.Conditions, p registry.Proof) {
 const AcceptedReason = "accepted with tandem ft accept"
 
 // guestComponents lists the service and the guest, which are components only while they are down.
-func guestComponents(i *client.VMInfo) (list []client.Component) {
+func guestComponents(i *registry.VMInfo) (list []client.Component) {
 	for _, kind := range []string{client.KindService, client.KindGuest} {
 		c := client.Component{Kind: kind, Name: i.Name, State: client.Down}
 		about := i.Conditions.Where(func(other client.Condition) bool { return other.Component == c.Subject() })
@@ -144,7 +143,7 @@ func guestComponents(i *client.VMInfo) (list []client.Component) {
 }
 
 // primaryRules find what the primary reports about itself.
-func primaryRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
+func primaryRules(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 	host := cmp.Or(i.Primary, &client.CopyInfo{}).Node
 	if f.Primary.Crash != "" {
 		guest := client.Subject(client.KindGuest, i.Name)

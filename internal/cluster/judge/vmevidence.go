@@ -10,7 +10,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
 
@@ -19,7 +18,7 @@ import (
 // A test that fails has two ends. It counts against a host only if the other end is known to work.
 type vmEvidence struct {
 	Survey
-	vm             client.VM
+	vm             registry.VM
 	proof          registry.Proof
 	cards          []nic.Card
 	serviceAddress netip.Addr         // the --service-address, if the VM has one
@@ -44,8 +43,8 @@ func (o *observer) find(test client.Test, in registry.Segment) registry.Finding 
 	return o.asked.Find(test, in)
 }
 
-func (sv Survey) evidenceOf(v client.VM, primary string, proof registry.Proof) *vmEvidence {
-	ev := &vmEvidence{Survey: sv, vm: v, proof: proof, cards: vmspec.Cards(v.Spec), serviceAddress: vmspec.ServiceAddress(v.Spec)}
+func (sv Survey) evidenceOf(v registry.VM, primary string, proof registry.Proof) *vmEvidence {
+	ev := &vmEvidence{Survey: sv, vm: v, proof: proof, cards: v.Spec.Cards, serviceAddress: v.Spec.ServiceAddress}
 	for _, host := range slices.Sorted(maps.Keys(sv.reports)) {
 		ev.hosts = append(ev.hosts, sv.observerOf(v.Name, host))
 	}

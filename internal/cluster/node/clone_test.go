@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/registry"
@@ -265,25 +266,25 @@ func TestUnmade(t *testing.T) {
 // something else.
 func TestResume(t *testing.T) {
 	made := time.Now()
-	whole := registry.Filling{Made: made, Node: "a", Resume: "s", Epoch: 3, Whole: true}
-	filling, other := whole, whole
-	filling.Whole, other.Made = false, made.Add(time.Hour)
+	whole := registry.Provisioning{Made: made, Node: "a", Resume: "s", Epoch: 3, Whole: true}
+	filling := whole
+	filling.Whole = false
 	for _, c := range []struct {
-		f     registry.Filling
+		f     registry.Provisioning
 		epoch uint64
 		want  string
-	}{{whole, 3, "s"}, {whole, 4, ""}, {filling, 3, ""}, {other, 3, ""}} {
+	}{{whole, 3, "s"}, {whole, 4, ""}, {filling, 3, ""}} {
 		s := &registry.Snapshot{Claims: map[string]registry.Claim{"web": {Epoch: c.epoch}}}
-		s.Fillings = map[string]registry.Filling{"web": c.f}
-		v := client.VM{Name: "web", Made: made}
-		if got, _ := s.Resume(v); got != c.want || c.f.Whole && s.Filling(v) != nil {
+		s.Provisionings = map[string]registry.Provisioning{"web": c.f}
+		v := registry.VM{Name: "web", Made: made}
+		if got, _ := s.Resume(v); got != c.want || c.f.Whole && s.Provisioning(v) != nil {
 			t.Errorf("%+v in epoch %d: goes on from %q, want %q", c.f, c.epoch, got, c.want)
 		}
 	}
 }
 
-// A schedule is of one VM: a later one of the same name has none, though a node of an older version
-// has deleted the first.
+// A schedule is of one VM: a later one of the same name has none, even if a write for the first
+// was under way.
 func TestSchedule(t *testing.T) {
 	t.Parallel()
 	d, ctx := newDisksTest(t), t.Context()
@@ -308,7 +309,7 @@ func TestSchedule(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old := s.Schedules["web"]
+	old, first := s.Schedules["web"], s.VMs[0]
 	if err := d.Delete(client.Confirmed(ctx), "web"); err != nil {
 		t.Fatal(err)
 	}
@@ -316,7 +317,11 @@ func TestSchedule(t *testing.T) {
 	if s, err = c.Load(ctx); err != nil || len(s.Schedules) > 0 {
 		t.Fatalf("%v, %v", s.Schedules, err)
 	}
-	if err := c.SaveSchedule(ctx, s, "web", &old); err != nil {
+	if err := c.SaveSide(ctx, s, first, &old); !errors.Is(err, etcd.ErrChanged) {
+		t.Errorf("the first VM's schedule is saved beside the second: %v", err)
+	}
+	s.VMs[0] = first // as a daemon sees it that has missed the deletion
+	if err := c.SaveSide(ctx, s, first, &old); err != nil {
 		t.Fatal(err)
 	}
 	if v, err := d.VM(ctx, "web"); err != nil || v.Schedule != nil {

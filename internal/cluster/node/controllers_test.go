@@ -73,7 +73,7 @@ func simulate(t *testing.T, lease time.Duration, adjust func(*controller.Control
 func (d simulated) checkSharedRecords(c *etcd.Client) {
 	shared, _ := c.Latest()
 	for _, v := range shared.VMs {
-		var stored client.VM
+		var stored registry.VM
 		if d.must(json.Unmarshal(shared.Stored["/tandem/vms/"+v.Name], &stored)); !reflect.DeepEqual(v, stored) {
 			d.Errorf("the view has %+v, and etcd %+v", v, stored)
 		}
@@ -95,7 +95,7 @@ func (d simulated) load() *registry.Snapshot {
 func (d simulated) isUp() bool { return d.load().Alive["a"].Boot != "" }
 
 func (d simulated) create(name string, on bool) {
-	d.must(d.other.CreateVM(d.Context(), d.load(), client.VM{Name: name, Made: time.Now(), Revision: 1, Power: on, Spec: client.Spec{CPUs: 1, Memory: 64 << 20}}, registry.Secrets{}))
+	d.must(d.other.CreateVM(d.Context(), d.load(), registry.ParseVM(client.VM{Name: name, Made: time.Now(), Revision: 1, Power: on, Spec: client.Spec{CPUs: 1, Memory: 64 << 20}}), registry.Secrets{}))
 }
 
 // An idle daemon writes nothing, and shows a change without waiting for any timer.

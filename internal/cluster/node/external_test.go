@@ -287,7 +287,7 @@ func TestMetrics(t *testing.T) {
 	n.records.SetSettings(&local.Settings{Name: "a"})
 	n.records.SetVotes(t.Context(), records.Votes{Up: map[string]bool{"a": true, "b": true, "c": true, "d": false}}, nil)
 	n.records.SetNewest(s)
-	n.health.View.Store(judge.SurveyOf(s, time.Now()).View([]client.VMInfo{{VM: client.VM{Name: "web"}, Protected: true}}, n.health.Voters()))
+	n.health.View.Store(judge.SurveyOf(s, time.Now()).View([]registry.VMInfo{{Name: "web", Protected: true}}, n.health.Voters()))
 	fakeCopy(t, n, control.Status{State: control.Protected, LagSeconds: 0.5})
 	srv, err := n.serveMetrics(t.Context())
 	if err != nil {

@@ -17,7 +17,6 @@ import (
 	"tandem/internal/cluster/node/diskuse"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/recordstest"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/services/filedisk"
 )
 
@@ -25,13 +24,13 @@ import (
 func TestLossesNeedConfirmation(t *testing.T) {
 	t.Parallel()
 	d, ctx := newDisksTest(t), t.Context()
-	d.replicatedVM("db", "then", vmspec.Replicated)
+	d.replicatedVM("db", "then", "replicated")
 	disks, name := d.filled("db").Spec.Disks, d.snapshot("db", "a")
 	root := diskFile(d.state, "db", string(disks[0]))
 	d.must(os.WriteFile(root, whole("now", 2<<20), 0o600))
 
 	detach := func(ctx context.Context) error { return d.Detach(ctx, "db", client.DetachRequest{Slot: 1}) }
-	if found, err := client.DryRun(ctx, detach); err != nil || len(found.Lost) > 0 || d.filled("db").Spec.Disks[1].IsEmpty() {
+	if found, err := client.DryRun(ctx, detach); err != nil || len(found.Lost) > 0 || d.filled("db").Spec.Disks[1] == client.EmptyDrive {
 		t.Errorf("the dry run of a harmless request: %v, %v", found, err)
 	}
 	for _, c := range []struct {
@@ -205,7 +204,8 @@ func TestChangeNamesAllRisks(t *testing.T) {
 	s, err := c.Load(ctx)
 	d.must(err)
 	v, _ := s.VM("db")
-	v.Made, v.Spec.Archive = v.Made.AddDate(0, -1, 0), "offsite"
+	v.Made = v.Made.AddDate(0, -1, 0)
+	v.Spec = v.Spec.Edit(func(s *client.Spec) { s.Archive = "offsite" })
 	d.must(c.SaveVM(ctx, s, v))
 	less := client.Changes{"archive": []byte(`"none"`), "archive_keep": []byte(`"1h"`)}
 	for _, q := range []client.VMChange{{Settings: less}, {Settings: less, Memory: new(int64(8 << 20))}} {

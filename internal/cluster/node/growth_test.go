@@ -22,7 +22,7 @@ func (d simulated) createMany(count int) (names []string) {
 	s := d.load()
 	for i := range count {
 		v := client.VM{Name: fmt.Sprintf("vm%04d", i), Made: time.Now(), Revision: 1, Spec: client.Spec{CPUs: 1, Memory: 64 << 20}}
-		d.must(d.other.CreateVM(d.Context(), s, v, registry.Secrets{}))
+		d.must(d.other.CreateVM(d.Context(), s, registry.ParseVM(v), registry.Secrets{}))
 		names = append(names, v.Name)
 	}
 	synctest.Wait()

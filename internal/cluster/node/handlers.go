@@ -18,6 +18,7 @@ import (
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 	"tandem/internal/services/viewer"
 )
@@ -36,7 +37,7 @@ func (n *Node) backUp(ctx context.Context, query url.Values) (client.Backup, err
 	b, err := n.creator.Backup(ctx, seal.PublicKey(query.Get("seal_to")))
 	if err == nil {
 		b.Origins = n.forks.OriginsOf(n.records.Newest())
-		b.Outages, err = n.outages.BackUp(ctx, b.VMs)
+		b.Outages, err = n.outages.BackUp(ctx, registry.ParseVMs(b.VMs))
 	}
 	return b, err
 }
@@ -48,13 +49,13 @@ func (n *Node) restore(ctx context.Context, q client.RestoreRequest) (any, error
 }
 
 // changeVM changes a VM. Without a quorum, it lets one of two servers stop and start its own VMs.
-func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (client.VM, error) {
+func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (registry.VM, error) {
 	if q.Power != nil && (n.records.Client() == nil || records.Silent(n.records.Trouble())) {
 		if err := api.Gate(ctx); err != nil { // a dry run ends here
-			return client.VM{}, err
+			return registry.VM{}, err
 		}
 		if err := n.forks.TakeOverRecords(ctx, name); err != nil {
-			return client.VM{}, err
+			return registry.VM{}, err
 		}
 	}
 	v, err := n.editor.Change(ctx, name, q)

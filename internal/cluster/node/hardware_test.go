@@ -11,8 +11,7 @@ import (
 	"testing"
 
 	"tandem/client"
-	"tandem/internal/cluster/specs"
-	"tandem/internal/machine"
+	"tandem/internal/cluster/vmspec"
 )
 
 // pcSpec is a VM with firmware that is never run.
@@ -40,8 +39,8 @@ func TestDrivesKeepTheirBuses(t *testing.T) {
 	d.must(d.Attach(ctx, "db", client.AttachRequest{Disk: client.Disk(d.at + "data")}))
 	d.must(d.Clone(ctx, "db", client.CloneRequest{Name: "copy"}))
 	for _, name := range []string{"db", "copy"} {
-		s := d.filled(name).Spec
-		if s.Disks[0].Bus() != "nvme" || s.Disks[1].Bus() != "sata" || s.Disks[1].IsEmpty() || specs.VersionFor(s, machine.Oldest) != machine.HardwareVersion {
+		s := vmspec.Parse(d.filled(name).Spec)
+		if s.Disks[0].Options().Bus != "nvme" || s.Disks[1].Options().Bus != "sata" || s.Disks[1].IsEmpty() {
 			t.Errorf("%s has the disks %q", name, s.Disks)
 		}
 	}

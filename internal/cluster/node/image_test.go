@@ -16,6 +16,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 )
 
@@ -78,12 +79,12 @@ func (h imageHost) boots(ctx context.Context, vm, version string) bool {
 	if err != nil {
 		return false
 	}
-	img, err := image.OpenBoot(h.node.cache.PinnedSpec(v.Spec).Image)
+	img, err := image.OpenBoot(h.node.cache.PinnedSpec(vmspec.Parse(v.Spec)).Image)
 	if err != nil {
 		return false
 	}
 	kernel, _ := os.ReadFile(img.Kernel)
-	seed, _ := os.ReadFile(h.node.cache.SeedPath(v.Spec))
+	seed, _ := os.ReadFile(h.node.cache.SeedPath(vmspec.Parse(v.Spec)))
 	return string(kernel) == "kernel "+version && string(seed) == "seed "+version
 }
 

@@ -20,6 +20,7 @@ import (
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 )
 
 // These tests run daemons, and show that commands keep the data that nobody asked them to destroy.
@@ -27,7 +28,7 @@ import (
 // replicatedVM creates a VM on the host a whose replicated disk has a content, and which has an empty drive.
 func (d *storeBed) replicatedVM(name, content string, more ...string) {
 	d.t.Helper()
-	spec := client.Spec{Image: d.image(content), CPUs: 1, Memory: 64 << 20, Host: "a", Disks: slices.Concat([]client.Disk{vmspec.Replicated}, registry.Disks(more), []client.Disk{client.EmptyDrive}),
+	spec := client.Spec{Image: d.image(content), CPUs: 1, Memory: 64 << 20, Host: "a", Disks: slices.Concat([]client.Disk{"replicated"}, vmspec.Spec{Disks: volume.ParseAll(more)}.Text().Disks, []client.Disk{client.EmptyDrive}),
 		Sizes: slices.Repeat([]uint64{2 << 20}, 1+len(more))}
 	d.createOnItsHost(name, spec)
 }
@@ -92,7 +93,7 @@ func TestRestoreKeepsOtherDisk(t *testing.T) {
 	d.must(d.RestoreSnapshot(client.Confirmed(ctx), "db", name, client.RestoreSnapshotRequest{})) // so that the store knows whose disk it is
 	d.filled("db")
 	d.must(os.WriteFile(data, whole("later", 2<<20), 0o600),
-		d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), d.Attach(ctx, "db", client.AttachRequest{Disk: vmspec.Replicated, Bytes: 2 << 20}))
+		d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), d.Attach(ctx, "db", client.AttachRequest{Disk: "replicated", Bytes: 2 << 20}))
 	other := diskFile(d.state, "db", string(d.filled("db").Spec.Disks[1]))
 	d.must(os.WriteFile(other, whole("other", 2<<20), 0o600))
 	d.refused(d.RestoreSnapshot(client.Confirmed(ctx), "db", name, client.RestoreSnapshotRequest{}), "a different disk")
@@ -161,8 +162,8 @@ func TestRescuedDiskIsKept(t *testing.T) {
 	rescued := v
 	rescued.Name, rescued.Spec.Disks, rescued.Detached = "restored", []client.Disk{recordstest.Disk}, nil
 	for name, rescue := range map[string]func() error{
-		"created": func() error { return c.CreateVM(ctx, s, rescued, registry.Secrets{}) },
-		"changed": func() error { return c.SaveVM(ctx, s, v) },
+		"created": func() error { return c.CreateVM(ctx, s, registry.ParseVM(rescued), registry.Secrets{}) },
+		"changed": func() error { return c.SaveVM(ctx, s, registry.ParseVM(v)) },
 	} {
 		d.must(disks.Discard(ctx, c, s, recordstest.Disk), rescue())
 		s, err = c.Load(ctx)
@@ -188,7 +189,7 @@ func TestEvacuateStoppedVM(t *testing.T) {
 	d.must(err)
 	b, stop := runDaemon(t, dir, "b")
 	d.must(b.Join(ctx, client.JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}))
-	spec := client.Spec{Image: d.image("template"), CPUs: 1, Memory: 64 << 20, Host: "b", Disks: []client.Disk{vmspec.Replicated, vmspec.Replicated}, Sizes: []uint64{2 << 20, 2 << 20}}
+	spec := client.Spec{Image: d.image("template"), CPUs: 1, Memory: 64 << 20, Host: "b", Disks: []client.Disk{"replicated", "replicated"}, Sizes: []uint64{2 << 20, 2 << 20}}
 	addresses := d.createOnItsHost("db", spec).Spec.Disks
 	d.must(os.WriteFile(diskFile(filepath.Join(dir, "b", "s"), "db", string(addresses[1])), whole("detached", 2<<20), 0o600),
 		d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), d.SetTemplate(ctx, "db", true))
@@ -216,7 +217,7 @@ func TestEvacuateStoppedVM(t *testing.T) {
 func TestDetachNeedsCurrentCopy(t *testing.T) {
 	t.Parallel()
 	d, ctx := newDisksTest(t), t.Context()
-	d.replicatedVM("db", "root", vmspec.Replicated)
+	d.replicatedVM("db", "root", "replicated")
 	v := d.filled("db").VM
 	d.must(d.Delete(client.Confirmed(ctx), "db"))
 	recordstest.Eventually(t, "db is deleted", func() bool { _, err := d.VM(ctx, "db"); return client.Missing(err) })

@@ -39,8 +39,8 @@ func TestLargeSettings(t *testing.T) {
 	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
 		ctx, long := d.Context(), strings.Repeat("x", 100_000)
 		old := client.VM{Name: "old", Made: time.Now(), Revision: 1, Spec: client.Spec{Kernel: "/kernel", CPUs: 1, Memory: 64 << 20,
-			Append: long, Host: long, Labels: []string{long, "ssd", client.ReplicatedLabel}, Groups: slices.Repeat([]string{"web"}, 300)}}
-		d.must(d.other.CreateVM(ctx, d.load(), old, registry.Secrets{}))
+			Append: long, Host: long, Labels: []string{long, "ssd", "replicated disks"}, Groups: slices.Repeat([]string{"web"}, 300)}}
+		d.must(d.other.CreateVM(ctx, d.load(), registry.ParseVM(old), registry.Secrets{}))
 		set := func(field string, value any) error {
 			text, _ := json.Marshal(value)
 			_, err := d.editor.Change(ctx, "old", client.VMChange{Settings: client.Changes{field: text}})

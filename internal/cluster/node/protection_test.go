@@ -14,7 +14,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/volume"
 )
 
 // sparedRoutes can lose something of a VM although it has deletion protection. The manual names each of them.
@@ -35,7 +35,7 @@ func TestDeletionProtection(t *testing.T) {
 	t.Parallel()
 	d, ctx := newDisksTest(t), t.Context()
 	stored := client.Disk(d.at + "data")
-	d.replicatedVM("db", "root", vmspec.Replicated, string(stored))
+	d.replicatedVM("db", "root", "replicated", string(stored))
 	d.replicatedVM("web", "other")
 	taken := d.snapshot("db", "a")
 	protect := func(on string) error {
@@ -43,7 +43,7 @@ func TestDeletionProtection(t *testing.T) {
 	}
 	d.must(d.RestoreSnapshot(client.Confirmed(ctx), "db", taken, client.RestoreSnapshotRequest{})) // so that the store knows whose disk it is
 	d.filled("db")
-	d.must(protect("true"), d.Clone(ctx, "db", client.CloneRequest{Name: "shop", Disks: registry.Disks([]string{vmspec.Replicated, vmspec.Replicated, d.at + "copy"})}))
+	d.must(protect("true"), d.Clone(ctx, "db", client.CloneRequest{Name: "shop", Disks: []client.Disk{"replicated", "replicated", client.Disk(d.at + "copy")}}))
 	d.filled("shop")
 	d.must(d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), d.Detach(ctx, "db", client.DetachRequest{Slot: 2}))
 	d.must(os.WriteFile(filepath.Join(d.dir, "data.raw"), whole("precious", 2<<20), 0o600))
@@ -63,7 +63,7 @@ func TestDeletionProtection(t *testing.T) {
 		"POST /v1/vms":                                     {createWith(stored), createWith(client.Disk(detached))},
 		"POST /v1/vms/{name}/attach":                       {d.Attach(ctx, "web", client.AttachRequest{Disk: stored})},
 		"POST /v1/vms/{name}/clone":                        {d.Clone(ctx, "web", client.CloneRequest{Name: "new", Disks: []client.Disk{stored}})},
-		"POST /v1/vms/{name}/disk-move":                    {stores.Acquire(ctx, d.records(), "web", stored)}, // the route itself needs a running guest
+		"POST /v1/vms/{name}/disk-move":                    {stores.Acquire(ctx, d.records(), "web", volume.Parse(stored))}, // the route itself needs a running guest
 		"POST /v1/vms/{name}/rewind":                       {rewound},
 		"POST /v1/vms/{name}/snapshots/{snapshot}/restore": {d.RestoreSnapshot(client.Confirmed(ctx), "db", taken, client.RestoreSnapshotRequest{})},
 		"POST /v1/snapshots/import":                        {imported},

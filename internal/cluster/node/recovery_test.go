@@ -17,7 +17,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/recordstest"
-	"tandem/internal/cluster/vmspec"
 )
 
 // trio is two servers, a and b, and a witness w, whose daemons can be stopped and started.
@@ -174,7 +173,7 @@ func TestAdoptDisk(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	d.replicatedVM("old", "data")
 	disk := d.filled("old").Spec.Disks[0]
-	q := client.CreateRequest{Name: "new", Spec: client.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []client.Disk{disk, vmspec.Replicated}, Sizes: []uint64{0, 2 << 20}}}
+	q := client.CreateRequest{Name: "new", Spec: client.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []client.Disk{disk, "replicated"}, Sizes: []uint64{0, 2 << 20}}}
 	d.refused(d.Create(ctx, q), "belongs to the VM old")
 	d.must(d.Delete(client.Confirmed(ctx), "old"))
 	recordstest.Eventually(t, "old is gone", func() bool { _, err := d.VM(ctx, "old"); return client.Missing(err) })
@@ -193,7 +192,7 @@ func TestCreateForLater(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	d.replicatedVM("first", "root")
 	for name, spec := range map[string]client.Spec{"bridge": {Memory: 64 << 20, Network: "tap:t0,bridge=no-such-br"}, "memory": {Memory: 64 << 30}} {
-		spec.Image, spec.CPUs, spec.Disks, spec.Sizes = d.image("root"), 1, []client.Disk{vmspec.Replicated}, []uint64{2 << 20}
+		spec.Image, spec.CPUs, spec.Disks, spec.Sizes = d.image("root"), 1, []client.Disk{"replicated"}, []uint64{2 << 20}
 		d.refused(d.Create(ctx, client.CreateRequest{Name: name, Spec: spec, Start: true}), name)
 		d.must(d.Create(ctx, client.CreateRequest{Name: name, Spec: spec}))
 		d.filled(name)

@@ -176,7 +176,7 @@ func TestWrongReleaseTurnsUp(t *testing.T) {
 			s.Alive["b"] = *c.alive
 		}
 		warns := judge.SurveyOf(s, time.Now()).View(nil, nil).Conditions.Has(condition.WrongRelease)
-		if avoided := observe.HostOf(b, s.Alive, observe.HostSeen{}).Unsupported; warns != c.wrong || avoided != c.wrong {
+		if avoided := observe.HostOf(s, b, observe.HostSeen{}).Unsupported; warns != c.wrong || avoided != c.wrong {
 			t.Errorf("%s: it is a condition: %v; it gets no new copies: %v", name, warns, avoided)
 		}
 	}

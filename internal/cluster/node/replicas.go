@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
@@ -88,7 +87,7 @@ func (cs *controllers) reportReplicas(ctx context.Context, c *etcd.Client, s *re
 }
 
 func (cs *controllers) act(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
-	d, o, err := cs.planner.PlanWithout(s, now, cs.executor.Doing, func(v *client.VM) bool { return observe.IsDormant(s, v) })
+	d, o, err := cs.planner.PlanWithout(s, now, cs.executor.Doing, func(v *registry.VM) bool { return observe.IsDormant(s, v) })
 	if err != nil {
 		return err
 	}

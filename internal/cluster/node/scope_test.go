@@ -48,8 +48,8 @@ func newTenantBed(t *testing.T) *tenantBed {
 	_, err = b.Init(t.Context(), client.InitRequest{Name: "a", Address: "127.0.0.1", Port: ports(t, 3)})
 	b.must(err, os.CopyFS(filepath.Join(dir, "debian"), os.DirFS(b.image("public"))), os.CopyFS(filepath.Join(dir, "secret"), os.DirFS(b.image("private"))))
 	for _, vm := range []string{"plant-1", "secret"} {
-		spec := client.Spec{Image: "debian", CPUs: 1, Memory: 64 << 20, Host: "a", Disks: []client.Disk{vmspec.Replicated, client.EmptyDrive, client.EmptyDrive}}
-		b.disks[vm] = b.createOnItsHost(vm, spec).Spec.Disks[0].Address()
+		spec := client.Spec{Image: "debian", CPUs: 1, Memory: 64 << 20, Host: "a", Disks: []client.Disk{"replicated", client.EmptyDrive, client.EmptyDrive}}
+		b.disks[vm] = string(b.createOnItsHost(vm, spec).Spec.Disks[0])
 	}
 	b.must(b.Create(t.Context(), client.CreateRequest{Name: "secret-2", Spec: client.Spec{Image: "debian", CPUs: 1, Memory: 64 << 20, Groups: []string{"theirs"},
 		Network: "tap:theirs,bridge=nowhere0,mac=52:54:00:00:00:01"}}))

@@ -7,7 +7,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 )
 
 // behindTime is how far an archive may lag, and how long it may have trouble, before it counts as behind.
@@ -18,13 +17,13 @@ const secondWriterTime = 15 * time.Minute
 
 // ArchiveOf returns the status of a VM's archive, or nil if the VM has none. An archive that is working on its first base since
 // the VM has started is not behind.
-func ArchiveOf(s *registry.Snapshot, v client.VM, now time.Time) *client.ArchiveStatus {
-	name := vmspec.ArchivingOf(v.Spec).Name
+func ArchiveOf(s *registry.Snapshot, v registry.VM, now time.Time) *client.ArchiveStatus {
+	name := v.Spec.Archive().Name
 	if name == "" {
 		return nil
 	}
 	record, exists := s.Archives[name]
-	check, host := s.ArchiveCheck(v), s.Claims[v.Name].Node
+	check, host := s.ArchiveChecks[v.Name], s.Claims[v.Name].Node
 	a := &client.ArchiveStatus{Name: name, KeyConfirmed: record.Confirmed || !exists, Verified: check.Ended, VerifyError: check.Error}
 	alive, up := s.Alive[host]
 	switch r, runs := alive.Archived[v.Name], s.Copies[v.Name][host].Alive; {

@@ -8,17 +8,18 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
+	"tandem/internal/host/volume"
 )
 
 // DamageOf returns the damage that hosts and stores have found in a VM's snapshots, idle disks and disks on stores.
-func DamageOf(s *registry.Snapshot, v client.VM) []client.Damage {
+func DamageOf(s *registry.Snapshot, v registry.VM) []client.Damage {
 	return slices.DeleteFunc(reportedDamage(s), func(d client.Damage) bool { return !isOf(v, d) })
 }
 
 // LeftoverDamage returns the damage in data that no VM has.
 func LeftoverDamage(s *registry.Snapshot) []client.Damage {
 	return slices.DeleteFunc(reportedDamage(s), func(d client.Damage) bool {
-		return slices.ContainsFunc(s.VMs, func(v client.VM) bool { return isOf(v, d) })
+		return slices.ContainsFunc(s.VMs, func(v registry.VM) bool { return isOf(v, d) })
 	})
 }
 
@@ -33,8 +34,8 @@ func reportedDamage(s *registry.Snapshot) (list []client.Damage) {
 }
 
 // isOf reports whether damage is in a VM's data.
-func isOf(v client.VM, d client.Damage) bool {
-	return d.VM == v.Name || d.Kind == client.StoreData && slices.ContainsFunc(v.Spec.Disks, func(disk client.Disk) bool {
+func isOf(v registry.VM, d client.Damage) bool {
+	return d.VM == v.Name || d.Kind == client.StoreData && slices.ContainsFunc(v.Spec.Disks, func(disk volume.Disk) bool {
 		store, export, _ := specs.StoreOf(disk)
 		return store == d.Where && export == d.Name
 	})

@@ -15,18 +15,18 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/core/world/checksum"
+	"tandem/internal/host/volume"
 )
 
 // UserOf finds the VM that has a replicated disk in one of its drives.
-func UserOf(s *registry.Snapshot, disk string) (client.VM, bool) {
+func UserOf(s *registry.Snapshot, disk string) (registry.VM, bool) {
 	for _, v := range s.VMs {
-		if slices.Contains(specs.ReplicatedDisks(v.Spec), disk) {
+		if slices.Contains(v.Spec.ReplicatedDisks(), disk) {
 			return v, true
 		}
 	}
-	return client.VM{}, false
+	return registry.VM{}, false
 }
 
 // HoldersOf are the hosts that have a copy of a replicated disk.
@@ -42,12 +42,12 @@ func HoldersOf(s *registry.Snapshot, disk string) (hosts []string) {
 }
 
 // DiskCopies describes each host's copies of a VM's replicated disks.
-func DiskCopies(s *registry.Snapshot, v client.VM) (list []client.DiskCopy) {
-	disks, cl, in := specs.ReplicatedDisks(v.Spec), s.Claims[v.Name], InstanceOf(s, v)
+func DiskCopies(s *registry.Snapshot, v registry.VM) (list []client.DiskCopy) {
+	disks, cl, in := v.Spec.ReplicatedDisks(), s.Claims[v.Name], InstanceOf(s, v)
 	if len(disks) == 0 {
 		return nil
 	}
-	flushesBoth := !slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return d.Has(specs.FlushOne) })
+	flushesBoth := !slices.ContainsFunc(v.Spec.Disks, func(d volume.Disk) bool { return d.Options().FlushOne })
 	for _, h := range s.Nodes {
 		files := s.Storage[h.Name].VMs[v.Name]
 		_, up := s.Alive[h.Name]
@@ -79,23 +79,23 @@ func DiskCopies(s *registry.Snapshot, v client.VM) (list []client.DiskCopy) {
 }
 
 // CheckStartable says why a VM can't be started as it is.
-func CheckStartable(s *registry.Snapshot, v client.VM) error {
-	switch f := s.Filling(v); {
+func CheckStartable(s *registry.Snapshot, v registry.VM) error {
+	switch f := s.Provisioning(v); {
 	case s.Template(v):
 		return api.Refuse("%s is a template: create a VM from it with 'tandem clone %s NAME', or turn it back into a VM with 'tandem template %s --undo'", v.Name, v.Name, v.Name)
 	case f == nil:
 		return nil
 	case f.Over != "":
-		return api.Refuse("%s can't be started: %s. Restore a snapshot, or delete the VM and create it again", v.Name, FillingState(f))
+		return api.Refuse("%s can't be started: %s. Restore a snapshot, or delete the VM and create it again", v.Name, ProvisioningState(f))
 	default:
-		return api.Refuse("%s can't be started yet: %s", v.Name, FillingState(f))
+		return api.Refuse("%s can't be started yet: %s", v.Name, ProvisioningState(f))
 	}
 }
 
-// NotFilling refuses a change of a VM's disks while they are being filled, or a rewind is about to fill them.
-func NotFilling(s *registry.Snapshot, v client.VM) error {
-	if f := s.Filling(v); f != nil && f.Over == "" {
-		return api.Refuse("the disks of %s cannot be changed now, because %s; try again afterwards", v.Name, FillingState(f))
+// CheckNotProvisioning refuses a change of a VM's disks while they are being filled, or a rewind is about to fill them.
+func CheckNotProvisioning(s *registry.Snapshot, v registry.VM) error {
+	if f := s.Provisioning(v); f != nil && f.Over == "" {
+		return api.Refuse("the disks of %s cannot be changed now, because %s; try again afterwards", v.Name, ProvisioningState(f))
 	}
 	if t, runs := s.TaskOf(v.Name, client.TaskRewind); runs && !t.Committed {
 		return api.Refuse("the disks of %s cannot be changed while it is being rewound: wait for the task %s, or cancel it", v.Name, t.ID)
@@ -104,7 +104,7 @@ func NotFilling(s *registry.Snapshot, v client.VM) error {
 }
 
 // CheckDeletable refuses to destroy the data of a VM that has deletion protection.
-func CheckDeletable(v client.VM) error {
+func CheckDeletable(v registry.VM) error {
 	if !v.Spec.DeletionProtection {
 		return nil
 	}
@@ -112,8 +112,8 @@ func CheckDeletable(v client.VM) error {
 		Err: fmt.Errorf("%s has deletion protection, and this would destroy its data: if you mean that, first run 'tandem set %s --deletion-protection=false'", v.Name, v.Name)}
 }
 
-// FillingState describes the progress of a clone or a restore that copies a VM's disks.
-func FillingState(f *registry.Filling) string {
+// ProvisioningState describes the progress of a clone or a restore that copies a VM's disks.
+func ProvisioningState(f *registry.Provisioning) string {
 	if f.Over != "" && f.Intact {
 		return "its disks are unchanged, because they could not be filled from " + f.From + ": " + f.Over
 	}
@@ -135,8 +135,8 @@ const (
 )
 
 // VerificationOf describes the verification of a VM; nil if none of its disks can have checksums.
-func VerificationOf(s *registry.Snapshot, v client.VM) *client.Verification {
-	if len(specs.ReplicatedDisks(v.Spec))+len(specs.StoreDisks(v.Spec))+len(v.Detached) == 0 {
+func VerificationOf(s *registry.Snapshot, v registry.VM) *client.Verification {
+	if len(v.Spec.ReplicatedDisks())+len(v.Spec.StoreDisks())+len(v.Detached) == 0 {
 		return nil
 	}
 	info := VerifyPlanOf(s, v)
@@ -149,8 +149,8 @@ func VerificationOf(s *registry.Snapshot, v client.VM) *client.Verification {
 }
 
 // VerifyPlanOf returns the schedule of a VM's verifications, and its primary's runs. The zero VM has the default schedule.
-func VerifyPlanOf(s *registry.Snapshot, v client.VM) client.Verification {
-	r := s.Verification(v)
+func VerifyPlanOf(s *registry.Snapshot, v registry.VM) client.Verification {
+	r := s.Verifications[v.Name]
 	info := client.Verification{Rate: cmp.Or(r.Rate, checksum.DefaultVerifyRate), Newest: r.Newest, Completed: r.Completed,
 		IsDefault: r.Every == 0 && !r.Never && r.Rate == 0}
 	if !r.Never {
@@ -167,8 +167,8 @@ func VerifyPlanOf(s *registry.Snapshot, v client.VM) client.Verification {
 }
 
 // CurrentHosts returns the hosts from whose copies of its replicated disks a VM may boot. registry.DiskFiles.Current argues the rule.
-func CurrentHosts(s *registry.Snapshot, v client.VM) (hosts []string) {
-	disks := specs.ReplicatedDisks(v.Spec)
+func CurrentHosts(s *registry.Snapshot, v registry.VM) (hosts []string) {
+	disks := v.Spec.ReplicatedDisks()
 	for _, h := range s.Nodes {
 		if len(disks) > 0 && s.Storage[h.Name].VMs[v.Name].Current(s.Claims[v.Name], disks) {
 			hosts = append(hosts, h.Name)
@@ -183,7 +183,7 @@ func UpHosts(s *registry.Snapshot, hosts []string) []string {
 }
 
 // WhereDisksAre explains to an operator why no host that is up has the current disks of a VM.
-func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
+func WhereDisksAre(s *registry.Snapshot, v registry.VM) string {
 	hosts := CurrentHosts(s, v)
 	if owner := s.Claims[v.Name].Node; len(hosts) == 0 && len(UpHosts(s, []string{owner})) == 0 && owner != "" && !HasLostDisks(s, v) {
 		hosts = []string{owner} // it was lost before it could report
@@ -215,10 +215,10 @@ func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 }
 
 // lastWrites says when each server's copy of a VM's disks was last written.
-func lastWrites(s *registry.Snapshot, v client.VM) string {
+func lastWrites(s *registry.Snapshot, v registry.VM) string {
 	var list []string
 	for _, h := range s.Nodes {
-		if files := s.Storage[h.Name].VMs[v.Name]; files.HasAll(specs.ReplicatedDisks(v.Spec)) {
+		if files := s.Storage[h.Name].VMs[v.Name]; files.HasAll(v.Spec.ReplicatedDisks()) {
 			list = append(list, "on "+h.Name+" at "+WrittenAt(files.Written))
 		}
 	}
@@ -227,9 +227,9 @@ func lastWrites(s *registry.Snapshot, v client.VM) string {
 
 // BestStaleHost returns the host whose copy of a VM's disks loses least, or "" if none of the hosts has a copy. A complete copy
 // is preferred, then a copy from a time that the records lack, and then the copy that was written last.
-func BestStaleHost(s *registry.Snapshot, v client.VM, hosts []string) string {
+func BestStaleHost(s *registry.Snapshot, v registry.VM, hosts []string) string {
 	files, newest := func(host string) registry.DiskFiles { return s.Storage[host].VMs[v.Name] }, newestCopy(s, v)
-	hosts = slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return !files(host).HasAll(specs.ReplicatedDisks(v.Spec)) })
+	hosts = slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return !files(host).HasAll(v.Spec.ReplicatedDisks()) })
 	if len(hosts) == 0 {
 		return ""
 	}
@@ -248,7 +248,7 @@ func BestStaleHost(s *registry.Snapshot, v client.VM, hosts []string) string {
 }
 
 // newestCopy returns the host whose copy of a VM's disks was used in a later epoch than any other, if that is also later than the VM's claim.
-func newestCopy(s *registry.Snapshot, v client.VM) (host string) {
+func newestCopy(s *registry.Snapshot, v registry.VM) (host string) {
 	highest := s.Claims[v.Name].Epoch
 	for _, h := range s.Nodes {
 		switch claims := s.Storage[h.Name].VMs[v.Name].LastClaims(); {
@@ -284,8 +284,8 @@ func SetAsideCopies(s *registry.Snapshot, vm string) (text string) {
 }
 
 // ObserveDisks tells the planner where a VM may start, and how much space a further copy needs.
-func ObserveDisks(s *registry.Snapshot, v client.VM, want *cluster.VM, in *cluster.Instance) {
-	disks := specs.ReplicatedDisks(v.Spec)
+func ObserveDisks(s *registry.Snapshot, v registry.VM, want *cluster.VM, in *cluster.Instance) {
+	disks := v.Spec.ReplicatedDisks()
 	if len(disks) == 0 {
 		return
 	}
@@ -305,7 +305,7 @@ func Bounded(bytes uint64) int64 { return int64(min(bytes, cluster.MaxSpace)) }
 // CheckNotInUse refuses a replicated disk that is being attached, or that a running copy has open, whatever the VM's definition says.
 func CheckNotInUse(s *registry.Snapshot, disk string) error {
 	for _, v := range s.VMs {
-		if c, pending := v.PendingChange(); pending && c.Disk.Address() == disk {
+		if c, pending := v.PendingChange(); pending && volume.Parse(c.Disk).Address() == disk {
 			return api.Refuse("%s is being changed (%v): try again when tandem status no longer shows that", v.Name, c)
 		}
 		for _, h := range s.Nodes {

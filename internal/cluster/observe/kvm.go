@@ -7,18 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/machine/x86/cpumodel"
 )
-
-// KVMLabel is the label of hosts that have KVM, and of VMs that need it.
-const KVMLabel = "KVM"
-
-// modelLabel is the label of hosts that can provide a CPU model, and of VMs that need it.
-func modelLabel(model string) string { return "CPU model " + model }
 
 // kvmOf returns what a host's KVM provides.
 func kvmOf(a registry.Alive) (h cpumodel.Host, ok bool) {
@@ -28,7 +21,7 @@ func kvmOf(a registry.Alive) (h cpumodel.Host, ok bool) {
 
 // NeedCPUModel confines a VM on KVM to the hosts that can provide its CPU model. A running guest needs the model that it has
 // booted with. The model is chosen again at each boot, unless the VM's settings name one.
-func NeedCPUModel(s *registry.Snapshot, v client.VM, in cluster.Instance, vm *cluster.VM, hosts []cluster.Host) {
+func NeedCPUModel(s *registry.Snapshot, v registry.VM, in cluster.Instance, vm *cluster.VM, hosts []cluster.Host) {
 	text := v.Spec.CPUModel
 	failsOver := in.Primary.State == cluster.Dead && in.Count(cluster.Protected) > 0
 	if IsThere(in.Primary) || failsOver {
@@ -38,17 +31,17 @@ func NeedCPUModel(s *registry.Snapshot, v client.VM, in cluster.Instance, vm *cl
 	if v.Spec.Engine != vmspec.EngineKVM || err != nil {
 		return
 	}
-	label := modelLabel(text)
-	vm.Labels = append(slices.Clone(vm.Labels), label)
+	feature := cluster.Feature{Kind: cluster.CPUModel, Name: text}
+	vm.Needs = append(vm.Needs, feature)
 	for i, h := range hosts {
-		if has, ok := kvmOf(s.Alive[h.Name]); ok && !slices.Contains(h.Labels, label) && len(has.Lacks(model)) == 0 {
-			hosts[i].Labels = append(slices.Clone(h.Labels), label)
+		if has, ok := kvmOf(s.Alive[h.Name]); ok && !slices.Contains(h.Features, feature) && len(has.Lacks(model)) == 0 {
+			hosts[i].Features = append(h.Features, feature)
 		}
 	}
 }
 
 // CPUModelFor returns the CPU model with which a VM boots on a host, or "" if it does not run on KVM.
-func CPUModelFor(s *registry.Snapshot, v client.VM, host string) string {
+func CPUModelFor(s *registry.Snapshot, v registry.VM, host string) string {
 	own, ok := kvmOf(s.Alive[host])
 	switch {
 	case v.Spec.Engine != vmspec.EngineKVM:
@@ -65,22 +58,12 @@ func CPUModelFor(s *registry.Snapshot, v client.VM, host string) string {
 	return own.Common(others).String()
 }
 
-// WhyNoKVM names the hosts that can't run a VM because of its engine, with what they lack.
-func WhyNoKVM(s *registry.Snapshot, v client.VM) string {
-	if v.Spec.Engine != vmspec.EngineKVM {
-		return ""
-	}
+// lacksForCPUModel names what a host's KVM lacks for the CPU model of a VM.
+func lacksForCPUModel(s *registry.Snapshot, v registry.VM, host string) []string {
 	model, err := cpumodel.Parse(cmp.Or(v.Spec.CPUModel, s.States[v.Name].CPUModel))
-	var list []string
-	for _, h := range s.Nodes {
-		a, up := s.Alive[h.Name]
-		switch has, ok := kvmOf(a); {
-		case !up || h.Witness:
-		case !ok:
-			list = append(list, h.Name+" has no KVM, and tandem doctor there says why")
-		case err == nil && len(has.Lacks(model)) > 0:
-			list = append(list, h.Name+" lacks "+strings.Join(has.Lacks(model), ", ")+" for the guest's CPU model, which is chosen again when the VM boots")
-		}
+	has, ok := kvmOf(s.Alive[host])
+	if v.Spec.Engine != vmspec.EngineKVM || err != nil || !ok || len(has.Lacks(model)) == 0 {
+		return nil
 	}
-	return strings.Join(list, "; ")
+	return []string{host + " lacks " + strings.Join(has.Lacks(model), ", ") + " for the guest's CPU model, which is chosen again when the VM boots"}
 }

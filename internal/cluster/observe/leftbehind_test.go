@@ -5,7 +5,6 @@ package observe_test
 import (
 	"testing"
 
-	"tandem/client"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
@@ -22,7 +21,7 @@ func TestEndedWithoutSilentServer(t *testing.T) {
 				Copies: map[string]map[string]registry.Copy{"vm": {"a": {Token: "P", Role: observe.RolePrimary, End: control.EndOff},
 					"b": {Token: "B", Role: role, Epoch: 3, Alive: true, State: control.Replaying}}},
 			}
-			if got := observe.HasEnded(s, client.VM{Name: "vm"}, "a", "fill"); got != want {
+			if got := observe.HasEnded(s, registry.VM{Name: "vm"}, "a", "fill"); got != want {
 				t.Errorf("with a silent %s of epoch 3, and a claim of epoch %d: ended is %v", role, epoch, got)
 			}
 		}
@@ -38,7 +37,7 @@ func TestEndedWithOrderForSilentServer(t *testing.T) {
 		Copies: map[string]map[string]registry.Copy{"vm": {"a": {Token: "P", Role: observe.RolePrimary, End: control.EndOff},
 			"b": {Token: "old", Role: observe.RoleBackup, Epoch: 3, Alive: true, State: control.Replaying}}},
 	}
-	if !observe.HasEnded(s, client.VM{Name: "vm"}, "a", "fill") {
+	if !observe.HasEnded(s, registry.VM{Name: "vm"}, "a", "fill") {
 		t.Error("it has not ended")
 	}
 }

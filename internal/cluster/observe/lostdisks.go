@@ -3,13 +3,12 @@
 package observe
 
 import (
-	"tandem/client"
 	"tandem/internal/cluster/registry"
 )
 
 // HasLostDisks reports whether the only current copy of a VM's replicated disks has left the cluster with the server that last had the VM.
 // A server that has joined under the same name, and reports no such disks, is a replacement.
-func HasLostDisks(s *registry.Snapshot, v client.VM) bool {
+func HasLostDisks(s *registry.Snapshot, v registry.VM) bool {
 	owner := s.Claims[v.Name].Node
 	if owner == "" || len(CurrentHosts(s, v)) > 0 {
 		return false

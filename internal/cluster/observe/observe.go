@@ -10,16 +10,15 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 	"tandem/internal/image"
-	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/event"
 )
 
@@ -35,7 +34,7 @@ func GuestOf(s *registry.Snapshot, vm, host string) string {
 }
 
 // WithoutOldFailures returns a State without the failures from before the operator's last change of the VM.
-func WithoutOldFailures(st registry.State, v client.VM) registry.State {
+func WithoutOldFailures(st registry.State, v registry.VM) registry.State {
 	if st.FailedAt <= v.Told {
 		st.Failures = 0
 	}
@@ -53,7 +52,8 @@ func Ticks(t time.Time) cluster.Tick { return cluster.Tick(t.Unix()) }
 
 func TimeOf(t cluster.Tick) time.Time { return time.Unix(int64(t), 0) }
 
-func HostOf(h client.Node, alive map[string]registry.Alive, seen HostSeen) cluster.Host {
+// HostOf converts the records of a server for the planner.
+func HostOf(s *registry.Snapshot, h client.Node, seen HostSeen) cluster.Host {
 	out := cluster.Host{Name: h.Name, Domain: h.Domain, Labels: h.Labels, Cordoned: h.Cordoned, State: cluster.Down, Since: Ticks(seen.Since)}
 	switch {
 	case h.Evacuation == ForceEvacuate, h.Leaving():
@@ -61,22 +61,21 @@ func HostOf(h client.Node, alive map[string]registry.Alive, seen HostSeen) clust
 	case h.Evacuation == Evacuate:
 		out.Evacuation = cluster.Evacuate
 	}
-	a, up := alive[h.Name]
+	if st, keeps := s.Storage[h.Name]; keeps {
+		out.Space, out.Features = Bounded(st.Free), []cluster.Feature{{Kind: cluster.KeepsDisks}}
+	}
+	a, up := s.Alive[h.Name]
 	if !up {
 		out.Dead = h.Dead != ""
 		return out
 	}
 	out.State, out.CPUs, out.Memory, out.Free = cluster.Up, a.CPUs, a.Memory, a.Free
 	out.Unsupported = !registry.RunningRelease(h, a).Supported()
-	out.Labels = slices.Concat(h.Labels, specs.FirmwareLabels(a.Versions))
 	for _, arch := range a.Guests {
-		out.Labels = append(out.Labels, guestLabel(arch))
+		out.Features = append(out.Features, cluster.Feature{Kind: cluster.Translates, Name: arch})
 	}
 	if _, ok := kvmOf(a); ok {
-		out.Labels = append(out.Labels, KVMLabel)
-	}
-	if slices.ContainsFunc(a.Versions, func(v uint32) bool { return v >= catalog.HardwareVersion }) {
-		out.Labels = append(out.Labels, hardwareLabel)
+		out.Features = append(out.Features, cluster.Feature{Kind: cluster.KVM})
 	}
 	for _, v := range a.Versions {
 		out.Versions = append(out.Versions, cluster.Version(v))
@@ -94,33 +93,41 @@ const (
 // WithAVX512 is appended to the architecture of guests that have AVX-512.
 const WithAVX512 = " with AVX-512"
 
-// hardwareLabel is that of the hosts which run catalog.HardwareVersion, and of the VMs which need that.
-const hardwareLabel = "machine version 14"
-
-// guestLabel is the label of hosts that can translate an architecture. RISC-V guests need none, because they run anywhere.
-func guestLabel(arch string) string { return "guests for " + arch }
-
-// WhyNoLabel names what the servers that are up lack of a VM's labels. Most of those are not an operator's. WhyNoKVM explains the rest.
-func WhyNoLabel(s *registry.Snapshot, v client.VM) (text string) {
-	for _, h := range s.Nodes {
-		if _, up := s.Alive[h.Name]; !up || h.Witness {
-			continue
-		}
-		_, keepsDisks := s.Storage[h.Name]
-		has := HostOf(h, s.Alive, HostSeen{}).Labels
-		for _, label := range DesiredOf(v).Labels {
-			switch {
-			case label == client.ReplicatedLabel && !keepsDisks:
-				text = client.Joined(text, h.Name+" has not reported its drive for replicated disks yet")
-			case label != client.ReplicatedLabel && label != KVMLabel && !slices.Contains(has, label):
-				text = client.Joined(text, h.Name+" lacks "+strconv.Quote(label))
-			}
+// Lacks names the labels and the features that a VM needs and a server lacks.
+func Lacks(s *registry.Snapshot, v registry.VM, h client.Node) (list []string) {
+	want, has := DesiredOf(v), HostOf(s, h, HostSeen{})
+	for _, label := range want.Labels {
+		if !slices.Contains(has.Labels, label) {
+			list = append(list, h.Name+" lacks "+strconv.Quote(label))
 		}
 	}
-	return text
+	for _, f := range want.Needs {
+		switch {
+		case slices.Contains(has.Features, f):
+		case f.Kind == cluster.KeepsDisks:
+			list = append(list, h.Name+" has not reported its drive for replicated disks yet")
+		case f.Kind == cluster.Translates:
+			list = append(list, h.Name+" can't run guests for "+f.Name)
+		case f.Kind == cluster.KVM:
+			list = append(list, h.Name+" has no KVM, and tandem doctor there says why")
+		}
+	}
+	return list
 }
 
-func DesiredOf(v client.VM) cluster.VM {
+// WhyNoHost names what the servers that are up lack for a VM.
+func WhyNoHost(s *registry.Snapshot, v registry.VM) string {
+	var list []string
+	for _, h := range s.Nodes {
+		if s.IsAlive(h.Name) {
+			list = slices.Concat(list, Lacks(s, v, h), lacksForCPUModel(s, v, h.Name))
+		}
+	}
+	return strings.Join(list, "; ")
+}
+
+// DesiredOf converts a VM's record for the planner.
+func DesiredOf(v registry.VM) cluster.VM {
 	out := cluster.VM{Name: v.Name, Revision: cluster.Revision(v.Revision), Asked: cluster.Revision(v.Asked),
 		Size: cluster.Size{CPUs: v.Spec.CPUs, Memory: v.Spec.Memory}, Power: v.Power, Deleted: v.Deleted, FT: v.FT,
 		Groups: v.Spec.Groups, Labels: v.Spec.Labels, Host: v.Spec.Host, Backups: min(max(v.Spec.Backups, 0), cluster.MaxBackups)}
@@ -129,12 +136,12 @@ func DesiredOf(v client.VM) cluster.VM {
 		arch = string(image.AMD64) + WithAVX512
 	}
 	if v.Spec.Engine == vmspec.EngineKVM {
-		out.Labels = append(slices.Clone(out.Labels), KVMLabel)
-	} else if arch != "" {
-		out.Labels = append(slices.Clone(out.Labels), guestLabel(arch))
+		out.Needs = append(out.Needs, cluster.Feature{Kind: cluster.KVM})
+	} else if arch != "" { // RISC-V guests run anywhere
+		out.Needs = append(out.Needs, cluster.Feature{Kind: cluster.Translates, Name: arch})
 	}
-	if needs, _ := vmspec.NeedsHardware(v.Spec); needs {
-		out.Labels = append(slices.Clone(out.Labels), hardwareLabel)
+	if len(v.Spec.ReplicatedDisks()) > 0 {
+		out.Needs = append(out.Needs, cluster.Feature{Kind: cluster.KeepsDisks})
 	}
 	if m := v.Move; m != nil && !m.Ended() {
 		out.Move, out.To, out.From = Roles[m.Role], m.To, m.From
@@ -146,7 +153,7 @@ func DesiredOf(v client.VM) cluster.VM {
 }
 
 // InstanceOf combines the records of a VM for the planner. The claim decides which host's report counts.
-func InstanceOf(s *registry.Snapshot, v client.VM) cluster.Instance {
+func InstanceOf(s *registry.Snapshot, v registry.VM) cluster.Instance {
 	cl := s.Claims[v.Name]
 	in := cluster.Instance{VM: v.Name, Epoch: event.Epoch(cl.Epoch), New: IsNew(s, v.Name)}
 	st, begun := s.States[v.Name]
@@ -205,7 +212,7 @@ func ScheduleOf(r registry.Schedule) client.Schedule {
 }
 
 // IsOn reports whether a VM should run. One that has powered off by itself should not.
-func IsOn(s *registry.Snapshot, v client.VM) bool {
+func IsOn(s *registry.Snapshot, v registry.VM) bool {
 	in := InstanceOf(s, v)
 	return v.Power && (in.Primary.State != cluster.PoweredOff || cluster.Revision(v.Asked) > in.Revision)
 }
@@ -213,7 +220,7 @@ func IsOn(s *registry.Snapshot, v client.VM) bool {
 // HasEnded reports whether no copy of a VM can continue, as far as is known. A host's report of its backup no longer counts
 // once that host has tried to take the next epoch itself. Nor does that of a silent host whose copy the last primary had left behind,
 // or had never reached. An order for a backup that was given up does not count if its host answers, and runs no copy.
-func HasEnded(s *registry.Snapshot, v client.VM, host, token string) bool {
+func HasEnded(s *registry.Snapshot, v registry.VM, host, token string) bool {
 	in, is := InstanceOf(s, v), s.Copies[v.Name][host]
 	tried := is.Token == token && is.Epoch == s.Claims[v.Name].Epoch+1
 	_, ownerHeard := s.Alive[in.Primary.Host]

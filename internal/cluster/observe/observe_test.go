@@ -11,7 +11,9 @@ import (
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
+	"tandem/internal/host/volume"
 )
 
 // A backup that was ordered and never started ends with its VM, but not with a crashed primary.
@@ -52,7 +54,7 @@ func TestUnstartedBackupEndsWithVM(t *testing.T) {
 			States: map[string]registry.State{"vm": {Backup: &registry.Backup{Host: "b", Token: "B", Owner: "P", Epoch: 3}}},
 			Copies: map[string]map[string]registry.Copy{"vm": {"a": {Token: "P", Role: observe.RolePrimary, Epoch: 3, End: control.EndOff}, "b": c.last}},
 		}
-		if got := observe.HasEnded(s, client.VM{Name: "vm"}, "a", "fill"); got != c.ended {
+		if got := observe.HasEnded(s, registry.VM{Name: "vm"}, "a", "fill"); got != c.ended {
 			t.Errorf("the backup's host has last reported %s: ended is %v, want %v", c.name, got, c.ended)
 		}
 	}
@@ -65,7 +67,7 @@ func TestCurrentHosts(t *testing.T) {
 	if got := observe.CurrentHosts(s, v); !slices.Equal(got, []string{"a"}) {
 		t.Errorf("current: %v", got)
 	}
-	v.Spec.Disks = append(v.Spec.Disks, "replicated:ffffffffffff")
+	v.Spec.Disks = append(v.Spec.Disks, volume.Parse("replicated:ffffffffffff"))
 	if got := observe.CurrentHosts(s, v); got != nil {
 		t.Errorf("current although a disk is missing: %v", got)
 	}
@@ -129,7 +131,7 @@ func TestInstance(t *testing.T) {
 	} {
 		s := &registry.Snapshot{Claims: map[string]registry.Claim{"vm": c.claim}, Copies: map[string]map[string]registry.Copy{"vm": c.copies},
 			States: map[string]registry.State{"vm": {Backup: c.backup, Memory: 1}}}
-		in := observe.InstanceOf(s, client.VM{Name: "vm"})
+		in := observe.InstanceOf(s, registry.VM{Name: "vm"})
 		if in.Primary != c.primary || in.Backup != c.second || in.Next != c.next {
 			t.Errorf("%s: primary %v, backup %v, next %v; want %v, %v, %v", c.name, in.Primary, in.Backup, in.Next, c.primary, c.second, c.next)
 		}
@@ -137,13 +139,13 @@ func TestInstance(t *testing.T) {
 	// Failures count until the operator's next word.
 	for told, want := range map[int64]int{0: 4, 99: 4, 100: 0, 101: 0} {
 		s := &registry.Snapshot{Claims: map[string]registry.Claim{"vm": claim}, States: map[string]registry.State{"vm": {Failures: 4, FailedAt: 100}}}
-		if in := observe.InstanceOf(s, client.VM{Name: "vm", Told: told}); in.Failures != want {
+		if in := observe.InstanceOf(s, registry.VM{Name: "vm", Told: told}); in.Failures != want {
 			t.Errorf("%d failures at 100 after a word at %d, want %d", in.Failures, told, want)
 		}
 	}
 	// The claim of a VM that was deleted says nothing of a new one of that name.
 	s := &registry.Snapshot{Claims: map[string]registry.Claim{"vm": claim}, Copies: map[string]map[string]registry.Copy{}}
-	if in := observe.InstanceOf(s, client.VM{Name: "vm"}); in.Epoch != 3 || in.Primary.State != cluster.NoCopy {
+	if in := observe.InstanceOf(s, registry.VM{Name: "vm"}); in.Epoch != 3 || in.Primary.State != cluster.NoCopy {
 		t.Errorf("%+v", in)
 	}
 }
@@ -158,7 +160,7 @@ func TestHasEnded(t *testing.T) {
 		States: map[string]registry.State{"vm": {Backup: &registry.Backup{Host: "b", Token: "B", Owner: "P", Epoch: 3}, Memory: 1}},
 		Copies: map[string]map[string]registry.Copy{"vm": {"a": off("P", observe.RolePrimary, 3), "b": off("B", observe.RoleBackup, 3)}},
 	}
-	vm := client.VM{Name: "vm"}
+	vm := registry.VM{Name: "vm"}
 	if !observe.HasEnded(s, vm, "b", "F") {
 		t.Error("it has not ended")
 	}
@@ -188,7 +190,7 @@ func TestGuestOf(t *testing.T) {
 
 // A start that its daemon has recorded, and has not survived, is not mistaken for a guest that has powered off.
 func TestInterruptedStart(t *testing.T) {
-	v := client.VM{Name: "db", Power: true, Revision: 2, Asked: 2}
+	v := registry.VM{Name: "db", Power: true, Revision: 2, Asked: 2}
 	s := &registry.Snapshot{Claims: map[string]registry.Claim{"db": {Epoch: 1, Owner: "F", Node: "a"}}, Alive: map[string]registry.Alive{"a": {Boot: "second"}},
 		Copies: map[string]map[string]registry.Copy{"db": {"a": {Token: "F", Epoch: 1, End: control.EndOff}}}}
 	for epoch, on := range map[uint64]bool{1: false, 2: true} {
@@ -200,11 +202,11 @@ func TestInterruptedStart(t *testing.T) {
 }
 
 // The status names the label that a server lacks, and does not speak of a label if the server has yet to report its drive.
-func TestWhyNoLabel(t *testing.T) {
-	v := client.VM{Name: "db", Spec: client.Spec{Labels: []string{"ssd", client.ReplicatedLabel}}}
+func TestWhyNoHost(t *testing.T) {
+	v := registry.VM{Name: "db", Spec: vmspec.Parse(client.Spec{Labels: []string{"ssd"}, Disks: []client.Disk{"replicated:0123456789ab"}})}
 	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b", Labels: []string{"ssd"}}, {Name: "down"}, {Name: "w", Witness: true}},
-		Alive: map[string]registry.Alive{"a": {}, "b": {}, "w": {}}, Storage: map[string]registry.Storage{"a": {}}}
-	if got, want := observe.WhyNoLabel(s, v), `a lacks "ssd"; b has not reported its drive for replicated disks yet`; got != want {
+		Alive: map[string]registry.Alive{"a": {}, "b": {}}, Storage: map[string]registry.Storage{"a": {}}}
+	if got, want := observe.WhyNoHost(s, v), `a lacks "ssd"; b has not reported its drive for replicated disks yet`; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -8,13 +8,12 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 )
 
 // RoutedCardOf returns the state of a VM's routed card, or nil if it has none or no primary. A backup counts only while it could take over.
-func RoutedCardOf(s *registry.Snapshot, v client.VM) *client.RoutedCard {
+func RoutedCardOf(s *registry.Snapshot, v registry.VM) *client.RoutedCard {
 	primary := s.Claims[v.Name].Node
-	cfg, routed := vmspec.Route(v.Spec)
+	cfg, routed := v.Spec.Route()
 	if !routed || !s.Copies[v.Name][primary].Alive {
 		return nil
 	}

@@ -9,13 +9,14 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
 // A copy that could serve is pending until it reports the card's settings.
 func TestPendingCopies(t *testing.T) {
 	const now, before = "192.0.2.7", "192.0.2.8"
-	v := client.VM{Name: "web", Power: true, FT: true, Spec: client.Spec{Network: "route:" + now}}
+	v := registry.VM{Name: "web", Power: true, FT: true, Spec: vmspec.Parse(client.Spec{Network: "route:" + now})}
 	for what, c := range map[string]struct {
 		reports map[string]string
 		dropped bool // the primary goes on without the backup

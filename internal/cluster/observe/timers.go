@@ -5,7 +5,6 @@ package observe
 import (
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 )
@@ -15,8 +14,8 @@ const longestTimeout = 2400 * time.Millisecond
 
 // TimersOf returns the timers that a VM should run with. After many false alarms they are at least the defaults, and
 // each alarm doubles the timeout.
-func TimersOf(s client.Spec, a registry.Alarms) vmspec.Timers {
-	t, defaults := vmspec.TimersOf(s), vmspec.TimersOf(client.Spec{})
+func TimersOf(s vmspec.Spec, a registry.Alarms) vmspec.Timers {
+	t, defaults := s.Timers(), vmspec.DefaultTimers
 	if !a.AreMany(t.Timeout) {
 		return t
 	}

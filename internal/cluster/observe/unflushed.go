@@ -5,17 +5,17 @@ package observe
 import (
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/volume"
 )
 
 // LossOfPowerCut says what a guest would lose if its VM were powered off or reset now. A guest that has crashed, or has no disk,
 // can't save anything. A primary on a silent host counts as running, because only its daemon may have stopped.
-func LossOfPowerCut(s *registry.Snapshot, v client.VM) []string {
+func LossOfPowerCut(s *registry.Snapshot, v registry.VM) []string {
 	in := InstanceOf(s, v)
 	runs := IsThere(in.Primary) || in.Primary.State == cluster.Dead && in.Count(cluster.Protected) > 0 // during a failover
-	hasDisk := v.Spec.Image != "" || slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return !d.IsEmpty() })
+	hasDisk := v.Spec.Image != "" || slices.ContainsFunc(v.Spec.Disks, func(d volume.Disk) bool { return !d.IsEmpty() })
 	if !v.Power || !runs || !hasDisk || s.Copies[v.Name][in.Primary.Host].Crash != "" {
 		return nil
 	}

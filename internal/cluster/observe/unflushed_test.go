@@ -7,6 +7,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
@@ -26,7 +27,7 @@ func TestLossOfPowerCut(t *testing.T) {
 		"it has crashed":     {primary: crashed, disk: "nbd://store/db"},
 		"it has shut down":   {primary: off, disk: "nbd://store/db"},
 	} {
-		v := client.VM{Name: "db", Power: true, Spec: client.Spec{Disks: []client.Disk{c.disk}}}
+		v := registry.VM{Name: "db", Power: true, Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{c.disk}})}
 		s := &registry.Snapshot{Claims: map[string]registry.Claim{"db": {Epoch: 1, Owner: "p", Node: "a"}}, States: map[string]registry.State{"db": {Epoch: 1}},
 			Copies: map[string]map[string]registry.Copy{"db": {"a": c.primary}}, Alive: map[string]registry.Alive{"a": {}}}
 		if c.silent {

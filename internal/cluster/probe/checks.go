@@ -11,7 +11,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
@@ -74,7 +73,7 @@ func (s *checkSeries) finding(c vmspec.ServiceCheck, before bool, now time.Time)
 
 // askChecks makes the operator's checks. Only the primary's host can run commands through the guest agent.
 func (w *watch) askChecks() {
-	for _, c := range vmspec.ServiceChecks(w.vm.Spec) {
+	for _, c := range w.vm.Spec.Checks() {
 		if c.Protocol == vmspec.Command && !w.here.Primary {
 			if !c.Warns {
 				w.service[w.vm.Name] = append(w.service[w.vm.Name], ServiceTest{Check: true})
@@ -119,13 +118,13 @@ func (w *watch) askChecks() {
 
 // isOnlyUser reports whether this guest, and no other on the same network, was last seen to use an address.
 func (w *watch) isOnlyUser(ip netip.Addr) bool {
-	uses := func(v client.VM) bool { return observe.GuestOf(w.records, v.Name, w.self) == ip.String() }
+	uses := func(v registry.VM) bool { return observe.GuestOf(w.records, v.Name, w.self) == ip.String() }
 	sharesNetwork := func(c nic.Card) bool {
 		return slices.ContainsFunc(w.cards, func(own nic.Card) bool { return own.Segment() == c.Segment() })
 	}
-	alsoUses := func(v client.VM) bool {
+	alsoUses := func(v registry.VM) bool {
 		runsBeside := v.Name != w.vm.Name && v.Power
-		return runsBeside && uses(v) && slices.ContainsFunc(specs.CardsOf(v), sharesNetwork)
+		return runsBeside && uses(v) && slices.ContainsFunc(v.Cards(), sharesNetwork)
 	}
 	return uses(w.vm) && !slices.ContainsFunc(w.records.VMs, alsoUses)
 }

@@ -12,7 +12,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
@@ -23,7 +22,7 @@ const maxAddresses = 64
 // watch holds what one call of Step needs to test one VM.
 type watch struct {
 	*Prober
-	vm             client.VM
+	vm             registry.VM
 	cards          []nic.Card
 	proof          registry.Proof
 	here           Copy // zero if this host has none
@@ -38,17 +37,17 @@ type watch struct {
 }
 
 // watch begins the work on a VM, if this host has to test it. A suspect host keeps testing, because only a pass clears it.
-func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watch, bool) {
+func (p *Prober) watch(v registry.VM, copies []Copy, own registry.Evidence) (*watch, bool) {
 	s, claim := p.records, p.records.Claims[v.Name]
 	at := slices.IndexFunc(copies, func(c Copy) bool { return c.VM == v.Name })
 	if at < 0 && !p.testsWithoutCopy(v) {
 		return nil, false
 	}
-	w := &watch{Prober: p, vm: v, proof: s.Proof(v), serviceAddress: vmspec.ServiceAddress(v.Spec), own: own}
+	w := &watch{Prober: p, vm: v, proof: s.Proof(v), serviceAddress: v.Spec.ServiceAddress, own: own}
 	if at >= 0 {
 		w.here = copies[at]
 	}
-	w.cards, w.own.Owner = specs.CardsOf(v), claim.Owner
+	w.cards, w.own.Owner = v.Cards(), claim.Owner
 	w.primaryCopy = s.Copies[v.Name][claim.Node]
 	for _, h := range s.Nodes {
 		if report := s.Alive[h.Name].Health; h.Name != p.self && report != nil && report.Evidence[v.Name].Owner == claim.Owner {
@@ -75,7 +74,7 @@ func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watc
 }
 
 // testsWithoutCopy reports whether this host tests the VM although it has no copy of it.
-func (p *Prober) testsWithoutCopy(v client.VM) bool {
+func (p *Prober) testsWithoutCopy(v registry.VM) bool {
 	s, vm := p.records, v.Name
 	if s.Dumped { // the records are too old to tell
 		return true
@@ -141,7 +140,7 @@ func addressesOf(p Copy) (list []registry.GuestAddress) {
 }
 
 // configuredAddress returns the address on the kernel command line. A guest with a fixed address may never send anything by itself.
-func configuredAddress(s client.Spec) []registry.GuestAddress {
+func configuredAddress(s vmspec.Spec) []registry.GuestAddress {
 	for word := range strings.FieldsSeq(s.Append) {
 		if value, is := strings.CutPrefix(word, "tandem.ip="); is {
 			value, _, _ = strings.Cut(value, "/")
@@ -244,7 +243,7 @@ func (w *watch) askPort() {
 
 // serviceQuestion returns a question to where clients find the guest: the given address, or else an address of the first card that answers.
 func (w *watch) serviceQuestion(serviceAddress netip.Addr) Question {
-	q := Question{VM: w.vm.Name, Local: w.here.Primary, Firewalled: len(w.vm.Spec.Allow) > 0}
+	q := Question{VM: w.vm.Name, Local: w.here.Primary, Firewalled: len(w.vm.Spec.Rules()) > 0}
 	last, _ := netip.ParseAddr(observe.GuestOf(w.records, w.vm.Name, w.self))
 	ip, best := cmp.Or(serviceAddress, last), -1
 	for _, a := range w.addresses {

@@ -10,7 +10,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 )
 
 const (
@@ -80,7 +79,7 @@ func (p *Prober) isOurs(station registry.Station) bool {
 	if p.guestsOf != p.records {
 		p.guestsOf, p.guests = p.records, nil
 		for _, v := range p.records.VMs {
-			for _, c := range specs.CardsOf(v) {
+			for _, c := range v.Cards() {
 				p.guests = append(p.guests, c.MAC.String())
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
@@ -61,7 +62,7 @@ func TestSeries(t *testing.T) {
 // A machine that takes over an address which the guest has given up is no rival, and neither is one behind the guest's own tap.
 func TestRivals(t *testing.T) {
 	ip := netip.MustParseAddr("10.0.0.50")
-	s := &registry.Snapshot{VMs: []client.VM{{Name: "db", Power: true, Spec: client.Spec{Network: "tap:db0,bridge=br0"}}}}
+	s := &registry.Snapshot{VMs: []registry.VM{{Name: "db", Power: true, Spec: vmspec.Parse(client.Spec{Network: "tap:db0,bridge=br0"})}}}
 	copies := []Copy{{VM: "db", Primary: true, Status: &control.Status{Addresses: []control.CardAddress{{IP: ip}}}}}
 	for _, c := range []struct {
 		device      string
@@ -91,7 +92,7 @@ func TestRivals(t *testing.T) {
 // A pass from before a crash or a reset no longer counts, and a guest that keeps resetting without an answer fails all the same.
 func TestPassEndsWithBoot(t *testing.T) {
 	spec := client.Spec{Network: "tap:db0,bridge=br0", Service: 22, Checks: []string{"tcp:6379,period=1h"}}
-	s := &registry.Snapshot{VMs: []client.VM{{Name: "db", Power: true, Spec: spec}}, Claims: map[string]registry.Claim{"db": {Node: "a"}},
+	s := &registry.Snapshot{VMs: []registry.VM{{Name: "db", Power: true, Spec: vmspec.Parse(spec)}}, Claims: map[string]registry.Claim{"db": {Node: "a"}},
 		Copies: map[string]map[string]registry.Copy{"db": {}}}
 	copies := []Copy{{VM: "db", Primary: true, Status: &control.Status{Addresses: []control.CardAddress{{IP: netip.MustParseAddr("10.0.0.50")}}}}}
 	p, now := New(time.Second), time.Unix(1e9, 0)

@@ -10,7 +10,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/control"
 	"tandem/internal/host/nic"
@@ -46,7 +45,7 @@ func (p *Prober) rehearsals(copies []Copy) map[string]registry.Evidence {
 			p.copies[live.VM] = c
 		}
 		v, _ := p.records.VM(live.VM)
-		c.seen, c.findings = p.now, findingsOf(live, vmspec.Cards(v.Spec), p.lanTimeout, p.now)
+		c.seen, c.findings = p.now, findingsOf(live, v.Spec.Cards, p.lanTimeout, p.now)
 		for i := range c.findings {
 			f := &c.findings[i]
 			key := registry.HostTest{Test: f.Test, Segment: f.Segment()}

@@ -7,14 +7,13 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
 // All machines of the cluster ask a routed guest. Its card has no neighbours that could be asked, so only a third machine can show which of two
 // servers is cut off.
-func isRouted(v client.VM) bool {
-	_, routed := vmspec.Route(v.Spec)
+func isRouted(v registry.VM) bool {
+	_, routed := v.Spec.Route()
 	return routed
 }
 

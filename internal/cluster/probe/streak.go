@@ -7,7 +7,6 @@ import (
 
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/ft"
 	"tandem/internal/host/control"
 )
@@ -48,7 +47,7 @@ func (w *watch) markOverdue(s *streak, check string, failures int, f *registry.F
 	}
 	lasted := s.last.Sub(s.first)
 	f.Overdue = s.count >= failures && lasted >= OverdueTime
-	f.Expired = f.Overdue && lasted >= vmspec.StartTimeout(w.vm.Spec)
+	f.Expired = f.Overdue && lasted >= w.vm.Spec.Timers().Start
 }
 
 // heldTime is how long a primary has made its guest wait for a backup.

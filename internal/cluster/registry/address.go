@@ -7,14 +7,12 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"time"
 
 	"tandem/client"
 )
 
 // AddressAgents are the agents that move a VM's routed addresses at a provider.
 type AddressAgents struct {
-	Made   time.Time      `json:"made"` // VM.Made
 	Agents []AddressAgent `json:"agents"`
 }
 
@@ -78,15 +76,12 @@ func (a AddressAgent) Open(unseal func(string) (string, error)) (client.AddressA
 
 // AgentsOf returns a VM's address agents. Release 0.10 may have left some for addresses that the VM no longer has. The list
 // must not be modified.
-func (s *Snapshot) AgentsOf(v client.VM) []AddressAgent {
-	if r := s.AddressAgents[v.Name]; r.Made.Equal(v.Made) {
-		return r.Agents
-	}
-	return nil
+func (s *Snapshot) AgentsOf(v VM) []AddressAgent {
+	return s.AddressAgents[v.Name].Agents
 }
 
 // AgentOf returns the agent of an address. Its ID is empty if there is none.
-func (s *Snapshot) AgentOf(v client.VM, address netip.Addr) AddressAgent {
+func (s *Snapshot) AgentOf(v VM, address netip.Addr) AddressAgent {
 	for _, a := range s.AgentsOf(v) {
 		if a.Public.Address == address {
 			return a

@@ -49,20 +49,11 @@ type Archived struct {
 	Waiting time.Time             `json:"waiting,omitzero"`  // since when it has log of an earlier primary to upload
 }
 
-// ArchiveCheck records the last rehearsal of a restore from a VM's archive. It is kept beside the VM's record (beside.go).
+// ArchiveCheck records the last rehearsal of a restore from a VM's archive.
 type ArchiveCheck struct {
-	Made    time.Time `json:"made"` // VM.Made
 	Began   time.Time `json:"began,omitzero"`
 	Ended   time.Time `json:"ended,omitzero"`
 	Error   string    `json:"error,omitempty"`
 	Damaged time.Time `json:"damaged,omitzero"` // when damage was last found; no new base builds on an earlier base
 	Lacks   string    `json:"lacks,omitempty"`  // which older moments can't be restored, and why
-}
-
-// ArchiveCheck returns a VM's record, or an empty one.
-func (s *Snapshot) ArchiveCheck(v client.VM) ArchiveCheck {
-	if r := s.ArchiveChecks[v.Name]; r.Made.Equal(v.Made) {
-		return r
-	}
-	return ArchiveCheck{Made: v.Made}
 }

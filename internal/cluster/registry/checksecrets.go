@@ -2,15 +2,8 @@
 
 package registry
 
-import (
-	"time"
-
-	"tandem/client"
-)
-
 // CheckSecrets are the passwords of a VM's checks. They are kept apart from the VM's record, which the API returns.
 type CheckSecrets struct {
-	Made   time.Time              `json:"made"` // VM.Made
 	ByName map[string]CheckSecret `json:"by_name"`
 }
 
@@ -21,9 +14,6 @@ type CheckSecret struct {
 }
 
 // SecretsOf returns a VM's secrets by name. The map must not be modified.
-func (s *Snapshot) SecretsOf(v client.VM) map[string]CheckSecret {
-	if r := s.CheckSecrets[v.Name]; r.Made.Equal(v.Made) {
-		return r.ByName
-	}
-	return nil
+func (s *Snapshot) SecretsOf(v VM) map[string]CheckSecret {
+	return s.CheckSecrets[v.Name].ByName
 }

@@ -8,6 +8,10 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
 )
 
 // A deep clone shares nothing with its snapshot, whatever fields the records get.
@@ -27,6 +31,9 @@ func TestDeepClone(t *testing.T) {
 
 var immutable = []reflect.Type{reflect.TypeFor[time.Time](), reflect.TypeFor[netip.Addr](), reflect.TypeFor[netip.AddrPort](), reflect.TypeFor[netip.Prefix]()}
 
+// parsed are the types whose unexported fields never change once they are parsed.
+var parsed = []reflect.Type{reflect.TypeFor[vmspec.Spec](), reflect.TypeFor[volume.Disk](), reflect.TypeFor[nic.Card]()}
+
 // fill sets every value below v from a number. It writes through the pointers, slices and maps that exist, and makes the others.
 func fill(t *testing.T, v reflect.Value, path string, n int) {
 	switch kind := v.Kind(); {
@@ -39,7 +46,9 @@ func fill(t *testing.T, v reflect.Value, path string, n int) {
 		v.SetBool(n == 1)
 	case kind == reflect.Struct:
 		for field, value := range v.Fields() {
-			fill(t, value, path+"."+field.Name, n)
+			if field.IsExported() || !slices.Contains(parsed, v.Type()) {
+				fill(t, value, path+"."+field.Name, n)
+			}
 		}
 	case kind == reflect.Array:
 		fill(t, v.Index(0), path, n)

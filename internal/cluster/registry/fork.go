@@ -54,42 +54,34 @@ func (f Fork) Names(claims []Claim) bool {
 	return len(claims) == 0 || slices.ContainsFunc(f.Claims, func(c Claim) bool { return c.Epoch == claims[0].Epoch && c.Owner == claims[0].Owner })
 }
 
-// Forks lists a VM's forks. It is kept beside the VM's record (beside.go).
+// Forks lists a VM's forks.
 type Forks struct {
-	Made time.Time `json:"made"` // VM.Made
-	List []Fork    `json:"list"` // the oldest first
+	List []Fork `json:"list"` // the oldest first
 }
 
 // keptForks bounds Forks.List. A host that has missed more forks judges its copy by the remaining ones.
 const keptForks = 16
 
 // WithFork returns a VM's record with one more fork.
-func (s *Snapshot) WithFork(v client.VM, f Fork) *Forks {
-	list := s.forksOf(v)
-	return &Forks{v.Made, append(slices.Clone(list[max(0, len(list)+1-keptForks):]), f)}
-}
-
-func (s *Snapshot) forksOf(v client.VM) []Fork {
-	if r := s.Forks[v.Name]; r.Made.Equal(v.Made) {
-		return r.List
-	}
-	return nil
+func (s *Snapshot) WithFork(v VM, f Fork) *Forks {
+	list := s.Forks[v.Name].List
+	return &Forks{append(slices.Clone(list[max(0, len(list)+1-keptForks):]), f)}
 }
 
 // UncheckedForks returns the forks of a VM with which a host has not compared its copy yet.
-func (s *Snapshot) UncheckedForks(v client.VM, host string) []Fork {
-	list := s.forksOf(v)
+func (s *Snapshot) UncheckedForks(v VM, host string) []Fork {
+	list := s.Forks[v.Name].List
 	checked := slices.IndexFunc(list, func(f Fork) bool { return f.ID == s.Storage[host].Checked[v.Name] }) // -1 if the host has checked none of them
 	return list[checked+1:]
 }
 
 // HasFork reports whether the records have a fork of a VM.
-func (s *Snapshot) HasFork(v client.VM, id string) bool {
-	return slices.ContainsFunc(s.forksOf(v), func(f Fork) bool { return f.ID == id })
+func (s *Snapshot) HasFork(v VM, id string) bool {
+	return slices.ContainsFunc(s.Forks[v.Name].List, func(f Fork) bool { return f.ID == id })
 }
 
 // IsForeign reports whether a host's copy of a VM's disks has taken part in a fork that these records lack.
-func (s *Snapshot) IsForeign(v client.VM, host string) bool {
+func (s *Snapshot) IsForeign(v VM, host string) bool {
 	id := s.Storage[host].Checked[v.Name]
 	return id != "" && !s.HasFork(v, id)
 }
@@ -98,7 +90,7 @@ func (s *Snapshot) IsForeign(v client.VM, host string) bool {
 // Nothing may overwrite or delete such a copy.
 //
 // A foreign copy comes from another history. Its epochs were counted there, so a lower epoch does not make it older.
-func (s *Snapshot) MayBeNewer(v client.VM, host string) bool {
+func (s *Snapshot) MayBeNewer(v VM, host string) bool {
 	claims, forks := s.Storage[host].VMs[v.Name].LastClaims(), s.UncheckedForks(v, host)
 	if s.IsForeign(v, host) {
 		if len(forks) == 0 {
@@ -115,8 +107,8 @@ func (s *Snapshot) MayBeNewer(v client.VM, host string) bool {
 
 // AllReturned reports whether every server that a VM's last fork has left behind is still a member, and passes a test.
 // A server that was removed may have had the newest data.
-func (s *Snapshot) AllReturned(v client.VM, passes func(host string) bool) bool {
-	forks, servers := s.forksOf(v), s.Servers()
+func (s *Snapshot) AllReturned(v VM, passes func(host string) bool) bool {
+	forks, servers := s.Forks[v.Name].List, s.Servers()
 	if len(forks) == 0 || forks[len(forks)-1].Servers == nil && len(servers) < 2 {
 		return false
 	}
@@ -141,7 +133,7 @@ func (s *Snapshot) Servers() map[string]time.Time {
 
 // IsProvenCurrent reports whether the copies with which a host has continued alone are current after all. They are if they have the
 // VM's present claim, and every other server is back and has compared its own copy with the forks without finding it newer.
-func (s *Snapshot) IsProvenCurrent(v client.VM, host string) bool {
+func (s *Snapshot) IsProvenCurrent(v VM, host string) bool {
 	distrusted := DiskFiles{Claims: s.Storage[host].VMs[v.Name].Distrusted}
 	return distrusted.Current(s.Claims[v.Name], nil) && s.AllReturned(v, func(other string) bool { return other == host || len(s.UncheckedForks(v, other)) == 0 })
 }

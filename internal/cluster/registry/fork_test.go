@@ -4,8 +4,6 @@ package registry
 
 import (
 	"testing"
-
-	"tandem/client"
 )
 
 // A copy may be newer than a fork's data exactly if its mark has a claim that the surviving history lacks.
@@ -26,7 +24,7 @@ func TestMayBeNewer(t *testing.T) {
 		{"it is the last server's, and another copy was chosen", []Claim{p1}, DiskFiles{Distrusted: []Claim{p2, p1}}, true},
 		{"an incomplete copy was chosen", nil, DiskFiles{Claims: []Claim{p1}}, true},
 	} {
-		v := client.VM{Name: "db"}
+		v := VM{Name: "db"}
 		s := &Snapshot{Storage: map[string]Storage{"a": {VMs: map[string]DiskFiles{"db": c.copy}}}}
 		s.Forks = map[string]Forks{"db": *s.WithFork(v, Fork{ID: "first", Claims: c.survived})}
 		s.Forks["db"] = *s.WithFork(v, Fork{ID: "second", Claims: []Claim{{Epoch: 9}}})
@@ -51,7 +49,7 @@ func TestSurvivorFromAnotherHistory(t *testing.T) {
 
 // A copy that has taken part in a fork which the records lack is kept unless they name its claim, however low its epoch is.
 func TestCopyFromAnotherHistory(t *testing.T) {
-	v, old, ours := client.VM{Name: "db"}, Claim{Epoch: 2, Owner: "old"}, Claim{Epoch: 9, Owner: "ours", Node: "a"}
+	v, old, ours := VM{Name: "db"}, Claim{Epoch: 2, Owner: "old"}, Claim{Epoch: 9, Owner: "ours", Node: "a"}
 	for _, c := range []struct {
 		checked string
 		claim   Claim
@@ -62,7 +60,7 @@ func TestCopyFromAnotherHistory(t *testing.T) {
 		{"unknown", Claim{Epoch: 9, Owner: "theirs"}, true},
 		{"unknown", Claim{Epoch: 9, Owner: "ours"}, false},
 	} {
-		s := &Snapshot{Beside: Beside{Forks: map[string]Forks{"db": {List: []Fork{{ID: "first", Claims: []Claim{old}}, {ID: "second", Claims: []Claim{ours}}}}}},
+		s := &Snapshot{SideRecords: SideRecords{Forks: map[string]Forks{"db": {List: []Fork{{ID: "first", Claims: []Claim{old}}, {ID: "second", Claims: []Claim{ours}}}}}},
 			Storage: map[string]Storage{"b": {Checked: map[string]string{"db": c.checked}, VMs: map[string]DiskFiles{"db": {Claims: []Claim{c.claim}}}}}}
 		if got := s.MayBeNewer(v, "b"); got != c.want {
 			t.Errorf("%+v: %v", c, got)

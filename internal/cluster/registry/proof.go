@@ -14,10 +14,9 @@ import (
 // Proof is what the cluster has learned about a VM by testing it. It outlives moves, boots and daemons, so that a
 // guest which has answered once counts as down when it stops answering.
 type Proof struct {
-	Made     time.Time `json:"made"`               // VM.Made
-	Networks []string  `json:"networks,omitempty"` // the settings under which it was learned
-	Append   string    `json:"append,omitempty"`
-	Port     uint16    `json:"port,omitempty"`
+	Networks []string `json:"networks,omitempty"` // the settings under which it was learned
+	Append   string   `json:"append,omitempty"`
+	Port     uint16   `json:"port,omitempty"`
 
 	Boot     uint64        `json:"boot"`               // State.Epoch of the guest's last start
 	Booted   time.Time     `json:"booted,omitzero"`    // when that start was first seen; zero once the guest has answered
@@ -79,11 +78,11 @@ type Bar struct {
 }
 
 // Proof returns what is known of a VM as it is set up and started now. Its lists and maps must not be modified.
-func (s *Snapshot) Proof(v client.VM) Proof {
-	p, networks := s.Proofs[v.Name], v.Spec.Networks()
+func (s *Snapshot) Proof(v VM) Proof {
+	p, exists := s.Proofs[v.Name]
 	restarted := p.Boot != s.States[v.Name].Epoch
-	if !p.Made.Equal(v.Made) || !slices.Equal(p.Networks, networks) {
-		p, restarted = Proof{Made: v.Made, Networks: networks}, true
+	if networks := v.Spec.Networks(); !exists || !slices.Equal(p.Networks, networks) {
+		p, restarted = Proof{Networks: networks}, true
 	}
 	if restarted && p.Append != v.Spec.Append { // it may give the guest another address
 		p.Append, p.Addresses = v.Spec.Append, nil
@@ -124,7 +123,7 @@ func (p Proof) AddressesIn(in Segment) (list []netip.Addr) {
 
 // Equal reports whether two proofs would be stored alike.
 func (p Proof) Equal(q Proof) bool {
-	return p.Made.Equal(q.Made) && slices.Equal(p.Networks, q.Networks) && p.Append == q.Append && p.Port == q.Port &&
+	return slices.Equal(p.Networks, q.Networks) && p.Append == q.Append && p.Port == q.Port &&
 		p.Boot == q.Boot && p.Booted.Equal(q.Booted) && p.Starting == q.Starting && p.BootTime == q.BootTime && p.Unwell == q.Unwell &&
 		slices.Equal(p.Addresses, q.Addresses) && slices.Equal(p.Neighbours, q.Neighbours) && slices.Equal(p.Passed, q.Passed) &&
 		p.Server == q.Server && p.Serving == q.Serving && maps.Equal(p.Served, q.Served) && slices.Equal(p.Suspects, q.Suspects) &&

@@ -11,7 +11,7 @@ import (
 
 // A doubted copy is trusted again only when the very server that was left behind has compared its own.
 func TestVindicated(t *testing.T) {
-	v, claim := client.VM{Name: "db"}, Claim{Epoch: 3, Owner: "P"}
+	v, claim := VM{Name: "db"}, Claim{Epoch: 3, Owner: "P"}
 	for what, change := range map[string]func(*Snapshot){
 		"":                   func(*Snapshot) {},
 		"b has not compared": func(s *Snapshot) { delete(s.Storage, "b") },

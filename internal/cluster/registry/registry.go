@@ -9,15 +9,10 @@
 //	Report, Evidence      the results of a host's checks and tests (health.go, evidence.go)
 //	Claim, State, Copy    which copy owns a VM, what was done for it, and the state of its processes (vm.go)
 //	Backup                an order to run a backup, and how long it stands (vm.go, backups.go)
-//	Filling, Proof, …     further records of a VM (beside.go)
+//	VM, SideRecords       what is wanted of a VM, and its further records (definition.go, sides.go)
 //	Storage, Discard      which replicated disks a host has, and which are to be deleted (storage.go)
 //	Fork                  when a VM has continued from data that may be out of date (fork.go)
 //	Task                  long work and its progress (task.go)
-//
-// # Why does a clone or a restore keep a record beside its task?
-//
-// That record, registry.Filling, outlives the task: a failed restore leaves disks from which the VM must not boot, and
-// a restored VM may resume once. Clusters have stored those facts there in every release.
 package registry
 
 import (
@@ -49,14 +44,14 @@ type Snapshot struct {
 	Identity Identity
 	Nodes    []client.Node
 	Alive    map[string]Alive // by node
-	VMs      []client.VM
+	VMs      []VM
 	Claims   map[string]Claim
 	States   map[string]State
 	Copies   map[string]map[string]Copy // by VM and node
 	Tokens   map[string]client.APIToken
 	Trust    Trust
 	Options  client.ClusterOptions
-	Beside
+	SideRecords
 	Storage      map[string]Storage        // by node
 	Discards     map[string]Discard        // by the address of a disk
 	Archives     map[string]Archive        // by name
@@ -77,7 +72,7 @@ func (s *Snapshot) Clone() *Snapshot {
 	c.Nodes, c.VMs, c.Tasks = slices.Clone(s.Nodes), slices.Clip(s.VMs), slices.Clone(s.Tasks)
 	c.Alive, c.Claims, c.States, c.Copies, c.Tokens = maps.Clone(s.Alive), maps.Clone(s.Claims), maps.Clone(s.States), maps.Clone(s.Copies), maps.Clone(s.Tokens)
 	c.Storage, c.Discards, c.Archives, c.Mods, c.Stored = maps.Clone(s.Storage), maps.Clone(s.Discards), maps.Clone(s.Archives), maps.Clone(s.Mods), maps.Clone(s.Stored)
-	c.Beside = Beside{maps.Clone(s.Fillings), maps.Clone(s.Schedules), maps.Clone(s.Templates), maps.Clone(s.Verifications),
+	c.SideRecords = SideRecords{maps.Clone(s.Provisionings), maps.Clone(s.Schedules), maps.Clone(s.Templates), maps.Clone(s.Verifications),
 		maps.Clone(s.Forks), maps.Clone(s.ArchiveChecks), maps.Clone(s.Proofs), maps.Clone(s.CheckSecrets), maps.Clone(s.AddressAgents)}
 	c.FenceDevices = maps.Clone(s.FenceDevices)
 	for vm, copies := range s.Copies {
@@ -107,7 +102,7 @@ func (s *Snapshot) ServerNames() (names []string) {
 }
 
 // VM returns a VM by name.
-func (s *Snapshot) VM(name string) (client.VM, bool) {
+func (s *Snapshot) VM(name string) (VM, bool) {
 	at := sort.Search(len(s.VMs), func(i int) bool { return s.VMs[i].Name >= name })
 	if at < len(s.VMs) && s.VMs[at].Name == name {
 		return s.VMs[at], true
@@ -117,7 +112,7 @@ func (s *Snapshot) VM(name string) (client.VM, bool) {
 			return s.VMs[at], true
 		}
 	}
-	return client.VM{}, false
+	return VM{}, false
 }
 
 // Free returns an error if a VM already has a name.

@@ -23,6 +23,6 @@ func (s *Snapshot) Deleted(m SnapshotMark) bool {
 	if !exists || !clone.Made.Equal(m.CloneMade) {
 		return true
 	}
-	f := s.Filling(clone)
+	f := s.Provisioning(clone)
 	return f == nil || f.Over != ""
 }

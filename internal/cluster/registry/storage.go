@@ -94,7 +94,7 @@ type Discard struct {
 
 // Kept reports whether any VM keeps a disk. A Discard for such a disk is void.
 func (s *Snapshot) Kept(disk string) bool {
-	return slices.ContainsFunc(s.VMs, func(v client.VM) bool { return v.Keeps(disk) })
+	return slices.ContainsFunc(s.VMs, func(v VM) bool { return v.Keeps(disk) })
 }
 
 // Inventory has the sorted names of a host's complete snapshots, by VM. The record stays while the host is down.

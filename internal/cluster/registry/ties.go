@@ -37,7 +37,7 @@ func (s *Snapshot) ReservedBy(hosts ...string) (vms []string) {
 
 // HasCopies reports whether a copy of any VM is recorded as running on a host.
 func (s *Snapshot) HasCopies(host string) bool {
-	return slices.ContainsFunc(s.VMs, func(v client.VM) bool { return s.Copies[v.Name][host].Alive })
+	return slices.ContainsFunc(s.VMs, func(v VM) bool { return s.Copies[v.Name][host].Alive })
 }
 
 // Alone returns the claim with which the owner continues without its backup.

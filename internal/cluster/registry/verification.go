@@ -8,22 +8,13 @@ import (
 	"tandem/client"
 )
 
-// Verification has the schedule and the results of the verifications of a VM's replicated disks. It is kept beside the
-// VM's record (beside.go). Without a record, the defaults apply.
+// Verification has the schedule and the results of the verifications of a VM's replicated disks.
+// Without a record, the defaults apply.
 type Verification struct {
-	Made      time.Time         `json:"made"`                    // VM.Made
 	Every     int64             `json:"every_seconds,omitempty"` // 0: the default
 	Never     bool              `json:"never,omitempty"`
 	Rate      uint64            `json:"rate,omitempty"` // bytes a second; 0: the default
 	Next      time.Time         `json:"next,omitzero"`
 	Newest    *client.VerifyRun `json:"newest,omitempty"`
 	Completed *client.VerifyRun `json:"completed,omitempty"`
-}
-
-// Verification returns a VM's record, or an empty one.
-func (s *Snapshot) Verification(v client.VM) Verification {
-	if r := s.Verifications[v.Name]; r.Made.Equal(v.Made) {
-		return r
-	}
-	return Verification{Made: v.Made}
 }

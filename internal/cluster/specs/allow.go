@@ -5,10 +5,8 @@ package specs
 import (
 	"fmt"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
 
@@ -16,12 +14,9 @@ import (
 const maxRules, maxSenders = 64, 256
 
 // CheckRules refuses rules that would not do what they say. They may name a VM that does not exist yet.
-func CheckRules(s *registry.Snapshot, v client.VM) error {
-	if len(v.Spec.Allow) == 0 {
-		return nil
-	}
+func CheckRules(s *registry.Snapshot, v registry.VM) error {
 	senders := 0
-	for _, r := range vmspec.Rules(v.Spec) {
+	for _, r := range v.Spec.Rules() {
 		if r.Privileged {
 			return api.Refuse("--allow %s: only from= may follow a comma: repeat it for more senders, and repeat --allow for more ports", r)
 		}
@@ -34,19 +29,19 @@ func CheckRules(s *registry.Snapshot, v client.VM) error {
 			}
 		}
 	}
-	if len(v.Spec.Allow) > maxRules || senders > maxSenders {
+	if len(v.Spec.Rules()) > maxRules || senders > maxSenders {
 		return api.Refuse("--allow: a VM has room for %d rules with %d senders in all: use ranges of ports and whole networks", maxRules, maxSenders)
 	}
 	return nil
 }
 
 // checkSender refuses a VM after from= whose packets would never come from an address that its name stands for.
-func checkSender(sender, to client.VM) error {
-	_, isRouted := vmspec.Route(to.Spec)
+func checkSender(sender, to registry.VM) error {
+	_, isRouted := to.Spec.Route()
 	switch {
-	case len(vmspec.SenderAddresses(sender.Spec)) == 0:
+	case len(sender.Spec.SenderAddresses()) == 0:
 		return fmt.Errorf("%s has neither a routed card nor a --service-address: give it one, or write its address after from=", sender.Name)
-	case HasCard(sender.Spec, nic.KindPrivate) && sender.Spec.ServiceAddress == "" && !isRouted:
+	case sender.Spec.HasCard(nic.KindPrivate) && !sender.Spec.ServiceAddress.IsValid() && !isRouted:
 		return fmt.Errorf("%s is private, and reaches %s through NAT: give %[2]s a routed card, or write the servers' addresses after from=", sender.Name, to.Name)
 	}
 	return nil

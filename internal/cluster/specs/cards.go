@@ -8,39 +8,28 @@ import (
 	"net/netip"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
 
-// CardsOf returns a VM's network cards, each with its MAC address.
-func CardsOf(v client.VM) []nic.Card {
-	return nic.WithMACs(vmspec.Cards(v.Spec), nic.MAC(v.Name, 0))
-}
-
 // NetworksOf returns what a VM's cards are connected to, without their MAC addresses and VLANs.
-func NetworksOf(s client.Spec) (list []string) {
-	for _, c := range vmspec.Cards(s) {
+func NetworksOf(s vmspec.Spec) (list []string) {
+	for _, c := range s.Cards {
 		list = append(list, c.Network().String())
 	}
 	return list
 }
 
-// HasCard reports whether a VM has a card of one of some kinds.
-func HasCard(s client.Spec, kinds ...nic.Kind) bool {
-	return slices.ContainsFunc(vmspec.Cards(s), func(c nic.Card) bool { return slices.Contains(kinds, c.Kind()) })
-}
-
 // HasTap reports whether a VM's replicas open a tap device.
-func HasTap(s client.Spec) bool {
-	return HasCard(s, nic.KindTap, nic.KindBridge, nic.KindRouted, nic.KindPrivate)
+func HasTap(s vmspec.Spec) bool {
+	return slices.ContainsFunc(s.Cards, func(c nic.Card) bool { return c.Network().HasTap() })
 }
 
 // CheckMACs refuses a MAC address that another card has on the same bridge or switch.
-func CheckMACs(s *registry.Snapshot, v client.VM) error {
-	cards := CardsOf(v)
+func CheckMACs(s *registry.Snapshot, v registry.VM) error {
+	cards := v.Cards()
 	for i, c := range cards {
 		if slices.ContainsFunc(cards[:i], func(o nic.Card) bool { return o.MAC == c.MAC }) {
 			return api.Refuse("two network cards have the MAC address %v: give each card its own", c.MAC)
@@ -50,7 +39,7 @@ func CheckMACs(s *registry.Snapshot, v client.VM) error {
 		if other.Name == v.Name || other.Deleted {
 			continue
 		}
-		for _, o := range CardsOf(other) {
+		for _, o := range other.Cards() {
 			if slices.ContainsFunc(cards, func(c nic.Card) bool {
 				return c.MAC == o.MAC && c.Shared() && o.Shared() && c.Segment() == o.Segment()
 			}) {
@@ -64,12 +53,8 @@ func CheckMACs(s *registry.Snapshot, v client.VM) error {
 // RenewCards changes the cards of a copy of a VM so that it can run beside the original. Their MAC addresses, and the names of the
 // taps that tandem adds to a bridge, are derived from the copy's name. A routed card is disconnected, and a private one
 // needs a new address.
-func RenewCards(v *client.VM) {
-	cards := vmspec.Cards(v.Spec)
-	if len(cards) == 0 {
-		return
-	}
-	list, id := make([]string, len(cards)), nic.MAC(v.Name, 0)
+func RenewCards(v *registry.VM) {
+	cards, id := slices.Clone(v.Spec.Cards), nic.MAC(v.Name, 0)
 	for i, c := range cards {
 		if t, isTap := c.Network().(nic.Tap); isTap && t.Bridge != "" {
 			c = c.On(t.Renamed(fmt.Sprintf("vm-%x-%d", id[2:], i)))
@@ -82,14 +67,7 @@ func RenewCards(v *client.VM) {
 		if len(cards) == 1 && c.Kind() == nic.KindNone { // without an option this would mean no card
 			c.MAC = id
 		}
-		list[i] = c.String()
+		cards[i] = c
 	}
-	v.Spec.SetNetworks(list)
-}
-
-// DropDrives gives up empty drives at the end of a VM's disks while it has too many devices.
-func DropDrives(s *client.Spec) {
-	for last := len(s.Disks) - 1; last >= 0 && vmspec.FreeSlots(*s) < 0 && s.Disks[last].IsEmpty(); last-- {
-		s.Disks, s.Sizes = slices.Clone(s.Disks[:last]), s.Sizes[:min(last, len(s.Sizes))]
-	}
+	v.Spec.Cards = cards
 }

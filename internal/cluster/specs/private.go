@@ -8,25 +8,23 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/route"
 )
 
 // SettleCards is AssignPrivate, AssignTap and CheckCards, for a VM that does not run yet.
-func SettleCards(s *registry.Snapshot, v *client.VM) error {
+func SettleCards(s *registry.Snapshot, v *registry.VM) error {
 	AssignPrivate(s, v)
 	AssignTap(s, v)
 	return CheckCards(s, *v)
 }
 
 // AssignPrivate gives a private card its address if it has none. A VM keeps the one that it has in the records.
-func AssignPrivate(s *registry.Snapshot, v *client.VM) {
-	list := slices.Clone(v.Spec.Networks())
-	for i, c := range vmspec.Cards(v.Spec) {
+func AssignPrivate(s *registry.Snapshot, v *registry.VM) {
+	v.Spec.Cards = slices.Clone(v.Spec.Cards)
+	for i, c := range v.Spec.Cards {
 		if c.Kind() == nic.KindPrivate && len(c.Network().Addresses()) == 0 {
-			list[i] = c.WithPrivateAddress(privateAddress(s, v.Name)).String()
-			v.Spec.SetNetworks(list)
+			v.Spec.Cards[i] = c.WithPrivateAddress(privateAddress(s, v.Name))
 		}
 	}
 }
@@ -35,7 +33,7 @@ func AssignPrivate(s *registry.Snapshot, v *client.VM) {
 func privateAddress(s *registry.Snapshot, vm string) netip.Addr {
 	taken, prefixes := map[netip.Addr]bool{}, []netip.Prefix{}
 	for _, other := range s.VMs {
-		card, _ := vmspec.Route(other.Spec)
+		card, _ := other.Spec.Route()
 		prefixes = append(prefixes, card.Prefixes...)
 		for _, ip := range card.Addresses {
 			if card.Private && other.Name == vm {

@@ -7,36 +7,34 @@ import (
 	"strings"
 	"testing"
 
-	"tandem/client"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/route"
 )
 
 // A private card gets an address that no VM has, and keeps it when its options change. A clone gets another, and an import keeps it.
 func TestPrivateAddresses(t *testing.T) {
 	s := &registry.Snapshot{}
-	settle := func(v *client.VM) string {
+	settle := func(v *registry.VM) string {
 		t.Helper()
 		err := SettleCards(s, v)
-		card, _ := vmspec.Route(v.Spec)
+		card, _ := v.Spec.Route()
 		if err != nil || !card.Private || !route.Pool.Contains(card.Addresses[0]) {
 			t.Fatalf("%s has %q: %v", v.Name, v.Spec.Networks(), err)
 		}
 		return card.Addresses[0].String()
 	}
 	favourite := settle(new(withCards("db", "route:private")))
-	s.VMs = []client.VM{withCards("other", "route:private,"+favourite)}
+	s.VMs = []registry.VM{withCards("other", "route:private,"+favourite)}
 	db := withCards("db", "none", "route:private,model=e1000e")
 	address := settle(&db)
 	if address == favourite {
 		t.Errorf("two VMs have %s", address)
 	}
 
-	s.VMs = []client.VM{db}
+	s.VMs = []registry.VM{db}
 	changed, clone, imported := withCards("db", "route:private,mtu=1400,link=down"), db, db
-	if settle(&changed); changed.Spec.Network != "route:private,"+address+",mtu=1400,link=down" {
-		t.Errorf("after a change, the card is %s", changed.Spec.Network)
+	if settle(&changed); changed.Spec.Text().Network != "route:private,"+address+",mtu=1400,link=down" {
+		t.Errorf("after a change, the card is %s", changed.Spec.Text().Network)
 	}
 	clone.Name = "copy"
 	if MakeSecond(&clone, "db", nil); settle(&clone) == address || len(LostRoute(clone, db.Spec)) > 0 {

@@ -17,8 +17,8 @@ import (
 )
 
 // CheckRoute refuses a routed card whose addresses or tap are taken.
-func CheckRoute(s *registry.Snapshot, v client.VM) error {
-	card, routed := vmspec.Route(v.Spec)
+func CheckRoute(s *registry.Snapshot, v registry.VM) error {
+	card, routed := v.Spec.Route()
 	if !routed {
 		return nil
 	}
@@ -32,7 +32,7 @@ func CheckRoute(s *registry.Snapshot, v client.VM) error {
 		}
 	}
 	for _, other := range s.VMs {
-		if theirs, routed := vmspec.Route(other.Spec); routed && other.Name != v.Name {
+		if theirs, routed := other.Spec.Route(); routed && other.Name != v.Name {
 			if err := checkApart(card, ranges, other, theirs); err != nil {
 				return err
 			}
@@ -41,7 +41,7 @@ func CheckRoute(s *registry.Snapshot, v client.VM) error {
 	return nil
 }
 
-func checkApart(card route.Config, ranges []netip.Prefix, other client.VM, theirs route.Config) error {
+func checkApart(card route.Config, ranges []netip.Prefix, other registry.VM, theirs route.Config) error {
 	for _, r := range theirs.Ranges() {
 		what := "prefix " + r.String()
 		if r.IsSingleIP() {
@@ -70,22 +70,22 @@ func hasAddress(h client.Node, r netip.Prefix) bool {
 // stores the old name. A card that later gets the old addresses needs a name of its own.
 
 // KeepTap gives the changed routed card of a VM that runs the tap that its copies have.
-func KeepTap(v *client.VM, was client.Spec) {
-	before, _ := vmspec.Route(was)
-	if now, _ := vmspec.Route(v.Spec); now.String() != before.String() {
+func KeepTap(v *registry.VM, was vmspec.Spec) {
+	before, _ := was.Route()
+	if now, _ := v.Spec.Route(); now.String() != before.String() {
 		setTap(v, before.Device())
 	}
 }
 
 // AssignTap gives the routed card of a VM that is off a tap that no other VM has kept.
-func AssignTap(s *registry.Snapshot, v *client.VM) {
-	card, routed := vmspec.Route(v.Spec)
+func AssignTap(s *registry.Snapshot, v *registry.VM) {
+	card, routed := v.Spec.Route()
 	if !routed {
 		return
 	}
 	kept := map[string]bool{}
 	for _, other := range s.VMs {
-		if theirs, _ := vmspec.Route(other.Spec); other.Name != v.Name && theirs.Tap != "" {
+		if theirs, _ := other.Spec.Route(); other.Name != v.Name && theirs.Tap != "" {
 			kept[theirs.Tap] = true
 		}
 	}
@@ -97,20 +97,17 @@ func AssignTap(s *registry.Snapshot, v *client.VM) {
 	setTap(v, name)
 }
 
-func setTap(v *client.VM, name string) {
-	list := slices.Clone(v.Spec.Networks())
-	for i, c := range vmspec.Cards(v.Spec) {
-		if next := c.WithRoutedTap(name).String(); next != c.String() {
-			list[i] = next
-			v.Spec.SetNetworks(list)
-		}
+func setTap(v *registry.VM, name string) {
+	v.Spec.Cards = slices.Clone(v.Spec.Cards)
+	for i, c := range v.Spec.Cards {
+		v.Spec.Cards[i] = c.WithRoutedTap(name)
 	}
 }
 
 // LostRoute returns a warning if v was made from a VM with a routed card, whose Spec is first, and has a disconnected card instead.
-func LostRoute(v client.VM, first client.Spec) (warnings []string) {
-	card, had := vmspec.Route(first)
-	if _, has := vmspec.Route(v.Spec); !had || len(card.Addresses) == 0 || has || !HasCard(v.Spec, nic.KindNone) {
+func LostRoute(v registry.VM, first vmspec.Spec) (warnings []string) {
+	card, had := first.Route()
+	if _, has := v.Spec.Route(); !had || len(card.Addresses) == 0 || has || !v.Spec.HasCard(nic.KindNone) {
 		return nil
 	}
 	instead := "ADDRESS"

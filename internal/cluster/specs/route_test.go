@@ -10,19 +10,19 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 )
 
-func withCards(name string, cards ...string) client.VM {
-	v := client.VM{Name: name}
-	v.Spec.SetNetworks(cards)
+func withCards(name string, cards ...string) registry.VM {
+	v := registry.VM{Name: name}
+	v.Spec.Cards = nic.Cards(cards)
 	return v
 }
 
 // A routed address belongs to one VM and to no machine, and needs daemons that know it.
 func TestCheckRoute(t *testing.T) {
 	db := withCards("db", "route:10.0.0.50,2001:db8::50")
-	s := &registry.Snapshot{VMs: []client.VM{db},
+	s := &registry.Snapshot{VMs: []registry.VM{db},
 		Nodes: []client.Node{{Name: "a", Address: "10.0.0.1", Links: []netip.AddrPort{netip.MustParseAddrPort("10.1.0.1:7")}}}}
 	for card, want := range map[string]string{
 		"route:10.0.0.51":                "<nil>",
@@ -46,12 +46,12 @@ func TestCopiesLoseTheRoute(t *testing.T) {
 		first := withCards("db", cards...)
 		clone, rewound := withCards("web", cards...), withCards("old", SecondCards(first, nil, true)...)
 		MakeSecond(&clone, "db", nil)
-		for _, v := range []client.VM{clone, rewound} {
-			if _, routed := vmspec.Route(v.Spec); routed || len(CardsOf(v)) != len(cards) || len(LostRoute(v, first.Spec)) != 1 {
+		for _, v := range []registry.VM{clone, rewound} {
+			if _, routed := v.Spec.Route(); routed || len(v.Cards()) != len(cards) || len(LostRoute(v, first.Spec)) != 1 {
 				t.Errorf("%s has %q, and warns %q", v.Name, v.Spec.Networks(), LostRoute(v, first.Spec))
 			}
 		}
-		if last := len(cards) - 1; CardsOf(rewound)[last].MAC != CardsOf(first)[last].MAC {
+		if last := len(cards) - 1; rewound.Cards()[last].MAC != first.Cards()[last].MAC {
 			t.Errorf("the rewind has changed the MAC address: %q", rewound.Spec.Networks())
 		}
 	}

@@ -5,19 +5,21 @@ package specs
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"tandem/client"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/nic"
 )
 
 // MakeSecond changes the definition of a VM that is made from another one, so that both can run side by side.
 // Networks, if there are any, replace its cards. The warnings say what it has lost.
-func MakeSecond(v *client.VM, first string, networks []string) (warnings []string) {
+func MakeSecond(v *registry.VM, first string, networks []string) (warnings []string) {
 	v.Spec.UUID, v.Spec.SerialNumber, v.Spec.DeletionProtection = "", "", false
-	v.Spec.ServiceAddress = ""
+	v.Spec.ServiceAddress = netip.Addr{}
 	if len(networks) > 0 {
-		v.Spec.SetNetworks(networks)
+		v.Spec = v.Spec.Edit(func(s *client.Spec) { s.SetNetworks(networks) })
 	} else {
 		RenewCards(v)
 	}
@@ -38,31 +40,28 @@ func MakeSecond(v *client.VM, first string, networks []string) (warnings []strin
 
 // Unplug disconnects the cards of a copy of a VM. Its disks may hold the first VM's address, or the ID by which a DHCP server
 // knows that VM, and nothing outside the guest can rule that out. The warning says how to connect the copy.
-func Unplug(v *client.VM, first string) (warnings []string) {
-	var list []string
-	connected := false
-	for _, c := range CardsOf(*v) {
-		connected = connected || c.Kind() != nic.KindNone
-		c = c.On(nic.None{})
-		c.VLAN = 0
-		list = append(list, c.String())
-	}
-	if !connected {
+func Unplug(v *registry.VM, first string) (warnings []string) {
+	cards := v.Cards()
+	if !slices.ContainsFunc(cards, func(c nic.Card) bool { return c.Kind() != nic.KindNone }) {
 		return nil
 	}
+	for i, c := range cards {
+		c.VLAN = 0
+		cards[i] = c.On(nic.None{})
+	}
 	hint := "--network " + strings.Join(v.Spec.Networks(), " --network ")
-	v.Spec.SetNetworks(list)
+	v.Spec.Cards = cards
 	return []string{fmt.Sprintf("%s has no network, because its disks may hold the address of %s: change that at its console, and then connect it while it is off with tandem set %[1]s %[3]s",
 		v.Name, first, hint)}
 }
 
 // SecondCards returns the networks for a second VM that is made from an earlier state of the first. Its cards are connected to the
 // given networks, or to nothing. If it resumes from the first VM's memory, it must have the same cards with the same MAC addresses.
-func SecondCards(first client.VM, networks []string, resumes bool) (list []string) {
+func SecondCards(first registry.VM, networks []string, resumes bool) (list []string) {
 	if len(networks) > 0 && !resumes {
 		return networks
 	}
-	for i, c := range CardsOf(first) {
+	for i, c := range first.Cards() {
 		c = c.On(nic.None{})
 		c.VLAN = 0
 		if i < len(networks) {

@@ -8,6 +8,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
 
@@ -20,13 +21,13 @@ func TestMakeSecond(t *testing.T) {
 		`"tandem.ip=10.0.0.50/24"`:                       "",
 		`ip=dhcp x="a  b" ip=:::::eth0:dhcp ip=eth0:on`:  `ip=dhcp x="a  b" ip=:::::eth0:dhcp ip=eth0:on`,
 	} {
-		first := client.VM{Name: "db", Spec: client.Spec{Append: line, UUID: "u", Network: "tap:db0,bridge=br0,mac=52:54:00:00:00:01"}}
-		v := client.VM{Name: "trial", Spec: first.Spec}
+		first := registry.VM{Name: "db", Spec: vmspec.Parse(client.Spec{Append: line, UUID: "u", Network: "tap:db0,bridge=br0,mac=52:54:00:00:00:01"})}
+		v := registry.VM{Name: "trial", Spec: first.Spec}
 		warnings := MakeSecond(&v, "db", nil)
 		if v.Spec.Append != want || (len(warnings) > 0) != (line != want) || v.Spec.UUID != "" {
 			t.Errorf("%s: %+v, with the warnings %q", line, v.Spec, warnings)
 		}
-		s := &registry.Snapshot{VMs: []client.VM{first}}
+		s := &registry.Snapshot{VMs: []registry.VM{first}}
 		if err := CheckCards(s, v); err != nil {
 			t.Error(err)
 		}
@@ -39,10 +40,10 @@ func TestMakeSecond(t *testing.T) {
 
 // A copy keeps its cards, but none of them has a cable. The warning names the networks that it can be given.
 func TestUnplug(t *testing.T) {
-	v := client.VM{Name: "trial"}
-	v.Spec.SetNetworks([]string{"tap:trial0,bridge=br0,vlan=20", "switch:10.0.0.9:7077,model=e1000e"})
+	v := registry.VM{Name: "trial"}
+	v.Spec.Cards = nic.Cards([]string{"tap:trial0,bridge=br0,vlan=20", "switch:10.0.0.9:7077,model=e1000e"})
 	warnings := Unplug(&v, "db")
-	if cards := CardsOf(v); len(cards) != 2 || HasCard(v.Spec, nic.KindBridge) || cards[1].Kind() != nic.KindNone || cards[1].Model != "e1000e" {
+	if cards := v.Cards(); len(cards) != 2 || v.Spec.HasCard(nic.KindBridge) || cards[1].Kind() != nic.KindNone || cards[1].Model != "e1000e" {
 		t.Errorf("the copy has the cards %q", v.Spec.Networks())
 	}
 	if len(warnings) != 1 || !strings.Contains(warnings[0], "--network tap:trial0,bridge=br0,vlan=20 --network switch:") {

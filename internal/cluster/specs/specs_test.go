@@ -11,11 +11,14 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
 )
 
 // A VM that was given another size gets its next backup as it runs: the clone is of that machine.
 func TestBackupAsItRuns(t *testing.T) {
-	v := client.VM{Spec: client.Spec{CPUs: 4, Memory: 4 << 30, Target: 3 << 30}}
+	v := registry.VM{Spec: vmspec.Parse(client.Spec{CPUs: 4, Memory: 4 << 30, Target: 3 << 30})}
 	if got := AsItRuns(v, registry.State{CPUs: 1, Memory: 1 << 30}).Spec; got.CPUs != 1 || got.Memory != 1<<30 || got.Target != 1<<30 {
 		t.Errorf("%+v", got)
 	}
@@ -26,10 +29,10 @@ func TestBackupAsItRuns(t *testing.T) {
 
 // A clone's cards can be used beside the original's, which a plain copy's can't.
 func TestCloneGetsNewCards(t *testing.T) {
-	original := client.VM{Name: "fw"}
-	original.Spec.SetNetworks([]string{"tap:fw0,bridge=br0,mtu=9000", "switch:/run/s,mac=52:54:00:00:00:01,vlan=7", "tap:prepared"})
-	s := &registry.Snapshot{VMs: []client.VM{original}}
-	clone := client.VM{Name: "fw2", Spec: original.Spec}
+	original := registry.VM{Name: "fw"}
+	original.Spec.Cards = nic.Cards([]string{"tap:fw0,bridge=br0,mtu=9000", "switch:/run/s,mac=52:54:00:00:00:01,vlan=7", "tap:prepared"})
+	s := &registry.Snapshot{VMs: []registry.VM{original}}
+	clone := registry.VM{Name: "fw2", Spec: original.Spec}
 	if err := CheckMACs(s, clone); err == nil || !strings.Contains(err.Error(), "fw has the MAC address 52:54:00:00:00:01") {
 		t.Errorf("a copy with the same address: %v", err)
 	}
@@ -39,7 +42,7 @@ func TestCloneGetsNewCards(t *testing.T) {
 		!slices.Equal(got[1:], []string{"switch:/run/s,vlan=7", "tap:prepared"}) {
 		t.Errorf("the clone has %q, %v", got, err)
 	}
-	if original.Spec.MoreNetworks[0] != "switch:/run/s,mac=52:54:00:00:00:01,vlan=7" {
+	if original.Spec.Text().MoreNetworks[0] != "switch:/run/s,mac=52:54:00:00:00:01,vlan=7" {
 		t.Errorf("the original now has %q", original.Spec.Networks())
 	}
 }
@@ -62,15 +65,15 @@ func TestPlaceOf(t *testing.T) {
 		{"block:" + dir + "/sda", "block:" + dir + "/./sda", "block:" + link},
 	} {
 		for _, d := range same {
-			if PlaceOf(client.Disk(d)) != PlaceOf(client.Disk(same[0])) {
-				t.Errorf("%s is %+v, and %s is %+v", d, PlaceOf(client.Disk(d)), same[0], PlaceOf(client.Disk(same[0])))
+			if volume.Parse(d).Volume().Location() != volume.Parse(same[0]).Volume().Location() {
+				t.Errorf("%s is %+v, and %s is %+v", d, volume.Parse(d).Volume().Location(), same[0], volume.Parse(same[0]).Volume().Location())
 			}
 		}
-		if same[0] != "nbd://store/web" && PlaceOf(client.Disk(same[0])) == PlaceOf("nbd://store/web") {
+		if same[0] != "nbd://store/web" && volume.Parse(same[0]).Volume().Location() == volume.Parse("nbd://store/web").Volume().Location() {
 			t.Errorf("%s is taken for another disk", same[0])
 		}
 	}
-	if a, b := PlaceOf("nbd://localhost/web"), PlaceOf("nbd://127.0.0.1/web"); !a.Is(t.Context(), b) {
+	if a, b := volume.Parse("nbd://localhost/web").Volume().Location(), volume.Parse("nbd://127.0.0.1/web").Volume().Location(); !a.Is(t.Context(), b) {
 		t.Error("a host's name and its address are not known as one")
 	}
 }
@@ -78,7 +81,7 @@ func TestPlaceOf(t *testing.T) {
 // What an operator gives for a VM is refused with the remedy if it can't work.
 func TestCheck(t *testing.T) {
 	good := client.CreateRequest{Name: "vm", Spec: client.Spec{CPUs: 1, Memory: 1 << 29, Kernel: "/boot/Image", Disks: []client.Disk{"nbd://h:1/x", "block:/dev/disk/by-id/x"}, Network: "none"}}
-	if err := CheckNew(good); err != nil {
+	if err := CheckNew(good.Name, vmspec.Parse(good.Spec)); err != nil {
 		t.Fatal(err)
 	}
 	for want, change := range map[string]func(*client.CreateRequest){
@@ -103,7 +106,7 @@ func TestCheck(t *testing.T) {
 	} {
 		q := good
 		change(&q)
-		if err := CheckNew(q); err == nil || !strings.Contains(err.Error(), want) {
+		if err := CheckNew(q.Name, vmspec.Parse(q.Spec)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}

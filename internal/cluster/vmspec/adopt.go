@@ -9,6 +9,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 )
 
@@ -16,7 +17,11 @@ import (
 // It replaces cpus and memory only if open lists them, and the other settings only where none is
 // given. If open lists check_commands, the image's checks are added to those that are given.
 // A card of the machine that has no --network is disconnected. The caller must check the result.
-func Adopt(s *client.Spec, h image.Hardware, open []string) {
+func (s *Spec) Adopt(h image.Hardware, open []string) {
+	*s = s.Edit(func(text *client.Spec) { adopt(text, h, open) })
+}
+
+func adopt(s *client.Spec, h image.Hardware, open []string) {
 	if slices.Contains(open, "cpus") {
 		s.CPUs = cmp.Or(h.CPUs, s.CPUs)
 	}
@@ -77,11 +82,11 @@ func withChecks(list, more []string) []string {
 }
 
 // OnBuses returns a VM's disks with the buses of its image wherever none is given.
-func OnBuses(disks []client.Disk, h image.Hardware) []client.Disk {
+func OnBuses(disks []volume.Disk, h image.Hardware) []volume.Disk {
 	disks = slices.Clone(disks)
 	for i, d := range disks {
-		if d.Bus() == "" && h.Bus(i) != image.Virtio {
-			disks[i] += client.Disk(",bus=" + h.Bus(i))
+		if h.Bus(i) != image.Virtio {
+			disks[i] = d.OnBus(string(h.Bus(i)))
 		}
 	}
 	return disks

@@ -10,14 +10,11 @@ import (
 	"tandem/internal/core/firewall"
 )
 
-// Rules returns the firewall's rules of a Spec that was checked.
-func Rules(s client.Spec) []firewall.Rule {
-	rules, _ := firewall.ParseRules(s.Allow) // checkAllow has read them
-	return rules
-}
+// Rules returns the operator's rules for the VM's firewall. They must not be modified.
+func (s Spec) Rules() []firewall.Rule { return s.rules }
 
 // CheckedPorts returns the rules that a VM's checks need, without their senders. No data may follow a connection unless a check sends some.
-func CheckedPorts(s client.Spec) (rules []firewall.Rule) {
+func (s Spec) CheckedPorts() (rules []firewall.Rule) {
 	add := func(service firewall.Service, port uint16) {
 		known := slices.ContainsFunc(rules, func(r firewall.Rule) bool { return r.Service == service && r.First == port })
 		if port != 0 && !known {
@@ -25,7 +22,7 @@ func CheckedPorts(s client.Spec) (rules []firewall.Rule) {
 		}
 	}
 	add(firewall.Connect, s.Service)
-	for _, c := range ServiceChecks(s) {
+	for _, c := range s.checks {
 		switch {
 		case c.Protocol == TCP && c.Send == "":
 			add(firewall.Connect, c.Port)
@@ -46,10 +43,10 @@ func checkAllow(s *client.Spec) error {
 
 // SenderAddresses returns the addresses that from= with a VM's name stands for. Those are the ones that the operator or the cluster has
 // chosen, and never those that a guest was only seen to use.
-func SenderAddresses(s client.Spec) []netip.Prefix {
-	cfg, _ := Route(s)
-	if ip, err := netip.ParseAddr(s.ServiceAddress); err == nil {
-		return append(cfg.Ranges(), cfg.Range(ip.WithZone("").Unmap()))
+func (s Spec) SenderAddresses() []netip.Prefix {
+	cfg, _ := s.Route()
+	if s.ServiceAddress.IsValid() {
+		return append(cfg.Ranges(), cfg.Range(s.ServiceAddress.WithZone("").Unmap()))
 	}
 	return cfg.Ranges()
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/host/volume"
 )
 
 // The defaults of an archive's settings.
@@ -26,8 +27,13 @@ type Archiving struct {
 	Keep, Daily, Verify time.Duration
 }
 
-// ArchivingOf returns the settings in a Spec that was checked.
-func ArchivingOf(s client.Spec) Archiving {
+// Archive returns the settings of the VM's archive.
+func (s Spec) Archive() Archiving { return s.archive }
+
+// HadArchive reports whether the VM has an archive, or that was switched off.
+func (s Spec) HadArchive() bool { return s.given.Archive != "" }
+
+func parseArchiving(s client.Spec) Archiving {
 	parse := func(text, standard string) time.Duration {
 		d, _ := time.ParseDuration(cmp.Or(text, standard))
 		return d
@@ -39,17 +45,11 @@ func ArchivingOf(s client.Spec) Archiving {
 	return a
 }
 
-// ManyWriters is the option by which VMs share a disk on purpose.
-const ManyWriters = "writers=many"
-
-// SharesDisk reports whether a disk has that option.
-func SharesDisk(disk client.Disk) bool { return disk.Has(ManyWriters) }
-
-// ErrManyWriters is the reason why a VM with such a disk can't be archived: the disk changes without entries in the VM's log.
+// ErrManyWriters is the reason why a VM that shares a disk can't be archived: the disk changes without entries in the VM's log.
 var ErrManyWriters = errors.New("the VM shares a disk with other VMs, whose writes no replay could repeat: detach that disk, or use snapshots")
 
 func checkArchive(s *client.Spec) error {
-	if ArchivingOf(*s).Name != "" && slices.ContainsFunc(s.Disks, SharesDisk) {
+	if parseArchiving(*s).Name != "" && slices.ContainsFunc(volume.ParseAll(s.Disks), volume.Disk.HasManyWriters) {
 		return ErrManyWriters
 	}
 	return nil

@@ -19,7 +19,7 @@ const (
 
 // BootOrder returns the kinds of device that the firmware tries, in order. By default an installed
 // system wins, and an empty disk falls through to the installer on the CD-ROM.
-func BootOrder(s client.Spec) []string {
+func BootOrder(s client.PlainSettings) []string {
 	if s.BootOrder == "" {
 		return []string{BootDisk, BootCDROM}
 	}
@@ -27,7 +27,7 @@ func BootOrder(s client.Spec) []string {
 }
 
 // Disc returns the path of the ISO image in one of a VM's CD-ROM drives, or "" if there is none.
-func Disc(s client.Spec, drive int) string {
+func (s Spec) Disc(drive int) string {
 	if path := *s.CDROMs()[drive]; path != client.EmptyDrive {
 		return path
 	}
@@ -35,7 +35,7 @@ func Disc(s client.Spec, drive int) string {
 }
 
 // CheckWithoutPCFirmware refuses the settings that only a VM with UEFI or BIOS firmware can have.
-func CheckWithoutPCFirmware(s client.Spec) error {
+func (s Spec) CheckWithoutPCFirmware() error {
 	if s.CDROM != "" || s.BootOrder != "" {
 		return errors.New("--cdrom and --boot-order need an x86-64 guest that boots through firmware: give --firmware uefi or --firmware bios")
 	}
@@ -43,7 +43,7 @@ func CheckWithoutPCFirmware(s client.Spec) error {
 }
 
 func checkBootOrder(s *client.Spec) error {
-	order := BootOrder(*s)
+	order := BootOrder(s.PlainSettings)
 	for i, kind := range order {
 		if !slices.Contains([]string{BootDisk, BootCDROM, BootNetwork}, kind) || slices.Contains(order[:i], kind) {
 			return errors.New("give disk, cdrom and network at most once each, separated by commas, such as cdrom,disk")

@@ -9,6 +9,7 @@ import (
 	"tandem/client"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/route"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
@@ -17,20 +18,22 @@ import (
 
 const cardsHelp = "; append ',mac=ADDRESS' or ',vlan=ID' to choose these, ',model=e1000e' for an x86-64 guest without virtio drivers, or ',link=down'; repeat the flag for more network cards"
 
-// Cards returns the network cards of a Spec that was checked.
-func Cards(s client.Spec) []nic.Card { return nic.Cards(s.Networks()) }
+// HasCard reports whether the VM has a card of some kind.
+func (s Spec) HasCard(kind nic.Kind) bool {
+	return slices.ContainsFunc(s.Cards, func(c nic.Card) bool { return c.Kind() == kind })
+}
 
 // FirstCard returns the card through which commands reach the guest. It has no cable if the VM has no card.
-func FirstCard(s client.Spec) nic.Card {
-	if cards := Cards(s); len(cards) > 0 {
-		return cards[0]
+func (s Spec) FirstCard() nic.Card {
+	if len(s.Cards) > 0 {
+		return s.Cards[0]
 	}
 	return nic.Card{}
 }
 
 // Paths lists the switches, bridges and uplinks of a VM's cards, each once.
-func Paths(s client.Spec) (list []nic.Path) {
-	for _, c := range Cards(s) {
+func (s Spec) Paths() (list []nic.Path) {
+	for _, c := range s.Cards {
 		for _, p := range c.Network().Paths() {
 			if !slices.ContainsFunc(list, func(other nic.Path) bool { return other.Kind == p.Kind && other.Name == p.Name }) {
 				list = append(list, p)
@@ -41,8 +44,8 @@ func Paths(s client.Spec) (list []nic.Path) {
 }
 
 // Route returns the settings of a VM's routed card, if it has one.
-func Route(s client.Spec) (route.Config, bool) {
-	for _, c := range Cards(s) {
+func (s Spec) Route() (route.Config, bool) {
+	for _, c := range s.Cards {
 		if cfg, ok := c.Route(); ok {
 			return cfg, true
 		}
@@ -51,7 +54,7 @@ func Route(s client.Spec) (route.Config, bool) {
 }
 
 // Slots returns how many devices a cluster's VM can have. One whose architecture is not known yet counts as a PC.
-func Slots(s client.Spec) int {
+func (s Spec) Slots() int {
 	if s.Arch != string(image.AMD64) && s.Pins != nil {
 		return core.Slots
 	}
@@ -59,8 +62,8 @@ func Slots(s client.Spec) int {
 }
 
 // FreeSlots returns how many more devices the VM can have. It is negative if the VM has too many.
-func FreeSlots(s client.Spec) int {
-	free := Slots(s) - len(s.Disks) - len(s.Networks()) - 1 // the entropy source
+func (s Spec) FreeSlots() int {
+	free := s.Slots() - len(s.Disks) - len(s.Cards) - 1 // the entropy source
 	if s.Terminal == TerminalVirtio {
 		free--
 	}
@@ -77,21 +80,15 @@ func FreeSlots(s client.Spec) int {
 
 // DefaultDrives returns the largest number of empty drives that a VM gets by default. With those it still fits into the slots that
 // every machine has, and a slot is left for a network card.
-func DefaultDrives(s client.Spec) int {
-	if len(s.Networks()) == 0 {
-		s.Network = "user"
+func (s Spec) DefaultDrives() int {
+	if len(s.Cards) == 0 {
+		s.Cards = []nic.Card{{}}
 	}
-	return max(0, FreeSlots(s)-Slots(s)+core.Slots)
+	return max(0, s.FreeSlots()-s.Slots()+core.Slots)
 }
 
 // NewDrive returns an empty drive on the bus of a VM's last disk.
-func NewDrive(s client.Spec) client.Disk {
-	drive := client.Disk(client.EmptyDrive)
-	if len(s.Disks) == 0 {
-		return drive
-	}
-	return drive.InPlaceOf(s.Disks[len(s.Disks)-1])
-}
+func (s Spec) NewDrive() volume.Disk { return volume.Disk{}.InPlaceOf(s.Disk(len(s.Disks)-1), 0) }
 
 // TooManyDevices is the error for a VM that has some devices more than a machine has slots.
 func TooManyDevices(excess int) error {

@@ -18,7 +18,7 @@ func TestCards(t *testing.T) {
 		t.Fatal(err)
 	}
 	base := nic.MAC("vm", 0)
-	got := nic.WithMACs(Cards(s), base)
+	got := nic.WithMACs(Parse(s).Cards, base)
 	want := fmt.Sprintf("[switch:/run/a,b.sock,mac=%v tap:t0,bridge=br0,mac=52:54:00:ab:00:01,vlan=7]", net.HardwareAddr(base[:]))
 	if len(got) != 3 || fmt.Sprint(got[:2]) != want || got[2].MAC == base || got[2].MAC[0] != 2 {
 		t.Errorf("got %v, want %v and an unplugged card", got, want)
@@ -27,8 +27,8 @@ func TestCards(t *testing.T) {
 	if err := Apply(Given(flags, &given), &s, false); err == nil {
 		t.Error("the cards of a running VM were changed")
 	}
-	if err := Apply(Given(flags, &given), &s, true); err != nil || len(Cards(s)) != 0 {
-		t.Errorf("set --network none leaves %v, %v", Cards(s), err)
+	if err := Apply(Given(flags, &given), &s, true); err != nil || len(Parse(s).Cards) != 0 {
+		t.Errorf("set --network none leaves %v, %v", Parse(s).Cards, err)
 	}
 }
 

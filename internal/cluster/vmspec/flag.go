@@ -5,7 +5,6 @@ package vmspec
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"reflect"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/client"
+	"tandem/internal/base/bytesize"
 )
 
 // Unit says how a value is written on the command line, if the type of its field does not.
@@ -130,7 +130,7 @@ func (v value) Set(text string) (err error) {
 		*p = uint16(n)
 	case *int64:
 		if text != "" { // scripts pass an empty size for none
-			n, err = ParseSize(text)
+			n, err = bytesize.Parse(text)
 		}
 		*p = int64(n)
 	}
@@ -145,7 +145,7 @@ func (v value) String() string {
 	}
 	switch p := v.pointer().(type) {
 	case *int64:
-		return FormatSize(*p)
+		return bytesize.Format(*p)
 	case *[]string:
 		return strings.Join(*p, ", ")
 	case **bool:
@@ -167,35 +167,4 @@ func (v value) Type() string {
 	default:
 		return strings.TrimPrefix(name, "*")
 	}
-}
-
-// ErrSize is the error of ParseSize.
-var ErrSize = errors.New("give a number of bytes, such as 512M or 1G")
-
-// ParseSize reads a number of bytes with an optional K, M, G or T, which are powers of 1024.
-func ParseSize(text string) (uint64, error) {
-	shift := 0
-	num := strings.TrimSuffix(strings.TrimSuffix(strings.ToUpper(text), "B"), "I")
-	if n := len(num); n > 0 {
-		if i := strings.IndexByte("KMGT", num[n-1]); i >= 0 {
-			shift, num = 10*(i+1), num[:n-1]
-		}
-	}
-	v, err := strconv.ParseUint(num, 10, 63-shift)
-	if err != nil {
-		return 0, ErrSize
-	}
-	return v << shift, nil
-}
-
-// FormatSize writes a number of bytes exactly, in the largest unit of ParseSize that divides it.
-func FormatSize(n int64) string {
-	unit := ""
-	for _, u := range "KMGT" {
-		if n == 0 || n%1024 != 0 {
-			break
-		}
-		n, unit = n/1024, string(u)
-	}
-	return strconv.FormatInt(n, 10) + unit
 }

@@ -22,7 +22,7 @@ const (
 )
 
 // Zone returns the time zone of a VM's hardware clock.
-func Zone(s client.Spec) (*time.Location, error) {
+func Zone(s client.PlainSettings) (*time.Location, error) {
 	switch s.RTC {
 	case "", RTCUTC:
 		return time.UTC, nil
@@ -37,7 +37,7 @@ func Zone(s client.Spec) (*time.Location, error) {
 }
 
 func checkRTC(s *client.Spec) error {
-	_, err := Zone(*s)
+	_, err := Zone(s.PlainSettings)
 	return err
 }
 
@@ -55,27 +55,17 @@ func checkSecondCDROM(s *client.Spec) error {
 	return nil
 }
 
-// Bus returns the model of disk that a value of bus= stands for.
-func Bus(name string) (catalog.Model, error) {
-	model, ok := catalog.ModelNamed(catalog.DiskDevice, name)
-	if !ok {
-		return model, fmt.Errorf("%.40q is not a bus: choose virtio, nvme or sata", name)
-	}
-	return model, nil
-}
-
 // NeedsHardware reports whether a VM has something that machine versions before catalog.HardwareVersion lack. pcOnly
 // says that a RISC-V guest can't have it either.
-func NeedsHardware(s client.Spec) (needs, pcOnly bool) {
+func (s Spec) NeedsHardware() (needs, pcOnly bool) {
 	hasLocalClock := s.RTC != "" && s.RTC != RTCUTC
-	needsMoreSlots := s.Arch == string(image.AMD64) && Slots(s)-FreeSlots(s) > core.Slots
+	needsMoreSlots := s.Arch == string(image.AMD64) && s.Slots()-s.FreeSlots() > core.Slots
 	hasPCSetting := s.IgnoreMSRs || s.SecondCDROM != "" || s.SerialNumber != ""
 	pcOnly = hasPCSetting || hasLocalClock || needsMoreSlots
 	for _, d := range s.Disks {
-		model, _ := Bus(d.Bus())
-		pcOnly = pcOnly || model != catalog.Virtio
+		pcOnly = pcOnly || d.Model() != catalog.Virtio
 	}
-	for _, c := range Cards(s) {
+	for _, c := range s.Cards {
 		model, _ := catalog.ModelNamed(catalog.NetDevice, c.Model)
 		pcOnly, needs = pcOnly || model != catalog.Virtio, needs || c.Down
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/x86/cpumodel"
 )
@@ -21,7 +22,7 @@ func checkKVM(s client.Spec) error {
 		return fmt.Errorf("--cpus %d: a VM on KVM has at most %d vCPUs", s.CPUs, catalog.MaxNativeCPUs)
 	case s.AVX512:
 		return errors.New("--avx512 is for the emulated engines: leave it out, because a VM on KVM has AVX-512 if all its hosts have it")
-	case slices.ContainsFunc(s.Disks, func(d client.Disk) bool { return slices.Contains(d.Options(), "reads=backup") }):
+	case slices.ContainsFunc(s.Disks, func(d client.Disk) bool { return volume.Parse(d).Options().BackupReads }):
 		return errors.New("reads=backup needs a backup that executes the guest, and one on KVM does not: leave out the option, or use --engine jit")
 	}
 	return nil

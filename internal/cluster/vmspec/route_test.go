@@ -31,7 +31,7 @@ func TestCardsOfRunningVM(t *testing.T) {
 // The servers may send data only to the ports of those checks that need it.
 func TestCheckedPorts(t *testing.T) {
 	s := client.Spec{Service: 5432, Checks: []string{"tcp:22,expect=SSH", "tcp:6379,send=PING", "http:8080"}}
-	if got := fmt.Sprint(firewall.Texts(CheckedPorts(s))); got != "[connect:5432 connect:22 tcp:6379 tcp:8080]" {
+	if got := fmt.Sprint(firewall.Texts(Parse(s).CheckedPorts())); got != "[connect:5432 connect:22 tcp:6379 tcp:8080]" {
 		t.Errorf("the rules are %s", got)
 	}
 }

@@ -83,8 +83,13 @@ func (c ServiceCheck) Digest() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// ServiceChecks returns the checks of a VM. It leaves out those that this release can't read.
-func ServiceChecks(s client.Spec) (list []ServiceCheck) {
+// Checks returns the VM's checks, which must not be modified. It leaves out those that this release can't read.
+func (s Spec) Checks() []ServiceCheck { return s.checks }
+
+// HasCheck reports whether the operator has said what a working service answers.
+func (s Spec) HasCheck() bool { return s.Service != 0 || len(s.checks) > 0 }
+
+func parseChecks(s client.Spec) (list []ServiceCheck) {
 	for _, text := range s.Checks {
 		if c, err := ParseCheck(text); err == nil {
 			list = append(list, c)
@@ -309,7 +314,7 @@ func checkEach(s *client.Spec, texts []string, parse func(string) (ServiceCheck,
 		return fmt.Errorf("is given too often: a VM can have at most %d checks", maxChecks)
 	}
 	names := map[string]int{}
-	for _, c := range ServiceChecks(*s) {
+	for _, c := range parseChecks(*s) {
 		names[c.Name]++
 	}
 	for _, text := range texts {
@@ -324,42 +329,22 @@ func checkEach(s *client.Spec, texts []string, parse func(string) (ServiceCheck,
 	return nil
 }
 
-// ServiceAddress returns the address that a VM's clients use. It is not valid unless the operator has named one.
-func ServiceAddress(s client.Spec) netip.Addr {
-	if s.ServiceAddress == "" {
-		return netip.Addr{}
-	}
-	ip, _ := netip.ParseAddr(s.ServiceAddress)
-	return ip
-}
-
 func checkServiceAddress(s *client.Spec) error {
-	if ip := ServiceAddress(*s); !ip.IsGlobalUnicast() || ip.Is4In6() || ip.Zone() != "" {
+	if ip, _ := netip.ParseAddr(s.ServiceAddress); !ip.IsGlobalUnicast() || ip.Is4In6() || ip.Zone() != "" {
 		return errors.New("give the IP address that clients use, without a prefix length or a port, such as 192.0.2.50")
 	}
 	return nil
 }
 
 func checkOnCheckFailure(s *client.Spec) error {
-	if s.OnCheckFailure == Reboot && !s.HasCheck() {
+	if s.OnCheckFailure == Reboot && !Parse(*s).HasCheck() {
 		return errors.New("the VM has no check: give it one with --check, or choose report")
 	}
 	return nil
 }
 
-const defaultStartTimeout = 30 * time.Minute
-
-// StartTimeout returns how long a guest's services may take to start.
-func StartTimeout(s client.Spec) time.Duration {
-	if s.StartTimeout == "" {
-		return defaultStartTimeout
-	}
-	d, _ := time.ParseDuration(s.StartTimeout) // checkStartTimeout has accepted it
-	return d
-}
-
 func checkStartTimeout(s *client.Spec) error {
-	if d := StartTimeout(*s); d < time.Minute || d > 24*time.Hour {
+	if d := parseTimers(*s).Start; d < time.Minute || d > 24*time.Hour {
 		return errors.New("choose 1m to 24h")
 	}
 	return nil

@@ -27,11 +27,11 @@ var shorter = map[string]int{"host": MaxName, "labels": MaxName, "groups": MaxNa
 // CheckSize refuses settings that are too large. Earlier releases had no limits, so it accepts whatever the VM had before, in was.
 // It comes before the other checks, whose errors repeat the value.
 func CheckSize(now, was client.Spec) error {
-	before := reflect.ValueOf(was)
-	for field, value := range reflect.ValueOf(now).Fields() {
+	before, after := reflect.ValueOf(was), reflect.ValueOf(now)
+	for _, field := range specFields {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		longest := cmp.Or(shorter[name], MaxValue)
-		if err := CheckValues(cmp.Or(flagOf(name), name), texts(value), texts(before.FieldByIndex(field.Index)), longest); err != nil {
+		if err := CheckValues(cmp.Or(flagOf(name), name), texts(after.FieldByIndex(field.Index)), texts(before.FieldByIndex(field.Index)), longest); err != nil {
 			return err
 		}
 	}

@@ -48,9 +48,22 @@ func Check(s client.Spec, in Commands) error {
 	return checkKVM(s)
 }
 
+// Change returns the settings with some of them changed, unless a value is too large. The caller must check the rest.
+func (s Spec) Change(c client.Changes, off bool) (Spec, error) {
+	was := s.Text()
+	was.Labels = s.Labels // the others can't be changed, and leave no room for more
+	text := was
+	if err := Apply(c, &text, off); err != nil {
+		return s, err
+	}
+	next := Parse(text)
+	next.PCFirmware = s.PCFirmware
+	return next, CheckSize(text, was)
+}
+
 // Apply applies changed settings to s. off says whether the VM is off, which some changes require. The caller must check the result.
 func Apply(c client.Changes, s *client.Spec, off bool) error {
-	all, cards := fields(), Cards(*s)
+	all, cards := fields(), Parse(*s).Cards
 	for _, name := range slices.Sorted(maps.Keys(c)) {
 		i := slices.IndexFunc(all, func(t Setting) bool { return t.JSON == name && t.In&Set != 0 })
 		if i < 0 {
@@ -69,7 +82,7 @@ func Apply(c client.Changes, s *client.Spec, off bool) error {
 		}
 		f.Set(next.Elem())
 	}
-	if off || slices.EqualFunc(cards, Cards(*s), nic.Card.MayBecome) {
+	if off || slices.EqualFunc(cards, Parse(*s).Cards, nic.Card.MayBecome) {
 		return nil
 	}
 	return errors.New("--network can be changed only while the VM is off, except for the addresses, mtu= and dns= of a routed card: " +
@@ -78,11 +91,13 @@ func Apply(c client.Changes, s *client.Spec, off bool) error {
 
 // field returns the setting's field of s, and whether JSON omits the field when it is empty.
 func (t Setting) field(s *client.Spec) (f reflect.Value, optional bool) {
-	v := reflect.ValueOf(s).Elem()
-	for i := range v.NumField() {
-		if name, options, _ := strings.Cut(v.Type().Field(i).Tag.Get("json"), ","); name == t.JSON {
-			return v.Field(i), options == "omitempty"
+	for _, field := range specFields {
+		if name, options, _ := strings.Cut(field.Tag.Get("json"), ","); name == t.JSON {
+			return reflect.ValueOf(s).Elem().FieldByIndex(field.Index), options == "omitempty"
 		}
 	}
 	panic("client.Spec has no JSON field " + t.JSON)
 }
+
+// specFields are the fields of client.Spec that hold a value.
+var specFields = slices.DeleteFunc(reflect.VisibleFields(reflect.TypeFor[client.Spec]()), func(f reflect.StructField) bool { return f.Anonymous })

@@ -5,16 +5,14 @@ package vmspec
 import (
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"uuid"
 
 	"tandem/client"
-	"tandem/internal/image"
 )
 
 // UUID returns the UUID in a VM's SMBIOS tables: the setting if it is given, or else one that is derived
 // from identity, which must stay the same for the life of the VM. The setting must have been checked.
-func UUID(s client.Spec, identity string) uuid.UUID {
+func UUID(s client.PlainSettings, identity string) uuid.UUID {
 	if given, err := uuid.Parse(s.UUID); err == nil {
 		return given
 	}
@@ -30,12 +28,4 @@ func checkUUID(s *client.Spec) error {
 		return errors.New("give a UUID as uuidgen prints it, such as 4f9e1c52-7b0d-4a6e-9c31-d2a85e07b6f4")
 	}
 	return nil
-}
-
-// WithUUID returns a VM's spec with the UUID that its guest sees. A clone is made at another time, so it gets another one.
-func WithUUID(v client.VM) client.Spec {
-	if v.Spec.Arch == string(image.AMD64) {
-		v.Spec.UUID = UUID(v.Spec, fmt.Sprint(v.Name, " ", v.Made.UnixNano())).String()
-	}
-	return v.Spec
 }

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/bytesize"
 	"tandem/internal/core/ft"
 	"tandem/internal/host/codemem"
 	"tandem/internal/machine/catalog"
@@ -192,7 +193,7 @@ var Settings = []Setting{
 	{Flag: "cpu-model", JSON: "cpu_model", In: anyVM | Set, Topic: Execution, Reach: Harmless, OnlyOff: true, Check: checkCPUModel,
 		Help:        "with --engine kvm: the processor that the guest sees, as tandem doctor prints it; default: this host's",
 		ClusterHelp: "with --engine kvm: the processor that the guest sees, as tandem doctor prints it; default: what the cluster's hosts share when the VM boots"},
-	{Flag: "code-cache", JSON: "code_cache", In: engine, Topic: Execution, Reach: Harmless, Unit: Bytes, Default: FormatSize(min(256<<20, catalog.MaxCache)), Check: checkCodeCache,
+	{Flag: "code-cache", JSON: "code_cache", In: engine, Topic: Execution, Reach: Harmless, Unit: Bytes, Default: bytesize.Format(min(256<<20, catalog.MaxCache)), Check: checkCodeCache,
 		Help: "memory for translated code, in bytes or with K or M; the cache is flushed when it is full"},
 	{Flag: "host-mmu", JSON: "host_mmu", In: engine, Topic: Execution, Reach: Harmless, Default: "true",
 		Help: "use the host's MMU for the busy programs of an x86-64 guest; false is slower and gives identical results"},
@@ -213,7 +214,7 @@ var Settings = []Setting{
 		Help: "how far the backup may fall behind, from 20ms to 5s; a larger value speeds up a busy VM, but a failover can take that long"},
 	{Flag: "max-delay", JSON: "max_delay", In: pair, Topic: Protection, Reach: Harmless, Unit: Duration, Default: "0s", Check: checkMaxDelay,
 		Help: "with --engine kvm: how long an output may wait for others to share its checkpoint, up to 1s; a larger value gives a busy VM more throughput"},
-	{Flag: "hang-timeout", JSON: "hang_timeout", In: pair, Topic: Protection, Reach: Harmless, Unit: Duration, Default: "10s", Check: checkHangTimeout,
+	{Flag: "hang-timeout", JSON: "hang_timeout", In: pair, Topic: Protection, Reach: Harmless, Unit: Duration, Default: defaultHangTimeout.String(), Check: checkHangTimeout,
 		Help: "how long the primary's disk may hang before the VM fails over, from 2s to 1h; a backup that holds the VM back for half as long is dropped"},
 	{Flag: "on-divergence", JSON: "on_divergence", In: pair, Topic: Protection, Reach: Harmless, Default: "restart", Choices: []string{"restart", "continue"},
 		Help: "what a backup does if it has diverged from the log and the primary is lost: restart (boot the VM from its disk) or continue"},
@@ -294,7 +295,7 @@ func checkMemory(s *client.Spec) error {
 
 func checkTarget(s *client.Spec) error {
 	if s.Target < 0 || s.Target > s.Memory {
-		return fmt.Errorf("choose at most the VM's --memory, %s", FormatSize(s.Memory))
+		return fmt.Errorf("choose at most the VM's --memory, %s", bytesize.Format(s.Memory))
 	}
 	return nil
 }

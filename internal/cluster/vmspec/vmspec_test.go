@@ -4,7 +4,6 @@ package vmspec
 
 import (
 	"encoding/json"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -25,7 +24,7 @@ func TestTableIsComplete(t *testing.T) {
 		}
 	}
 	var fields []string
-	for _, f := range reflect.VisibleFields(reflect.TypeFor[client.Spec]()) {
+	for _, f := range specFields {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		fields = append(fields, name)
 	}
@@ -50,7 +49,7 @@ func parse(t *testing.T, in Commands, args ...string) (client.Spec, *pflag.FlagS
 // Without flags, create sends only fields that released daemons know, and all defaults are valid.
 func TestDefaults(t *testing.T) {
 	s, _ := parse(t, Create)
-	if b, err := json.Marshal(s); err != nil || string(b) != `{"cpus":1,"memory":536870912,"network":"none","spread":"prefer"}` {
+	if b, err := json.Marshal(s); err != nil || string(b) != `{"cpus":1,"memory":536870912,"spread":"prefer","network":"none"}` {
 		t.Errorf("create sends %s, %v", b, err)
 	}
 	if err := Check(WithDefaults(s), Create); err != nil {

@@ -18,6 +18,9 @@ import (
 // clientless answers for the networks on which no other machine reaches the guest.
 type clientless struct{}
 
+// HasTap implements Network.
+func (clientless) HasTap() bool { return false }
+
 // Addresses implements Network.
 func (clientless) Addresses() []netip.Addr { return nil }
 
@@ -68,6 +71,9 @@ func (s Switch) Server() string {
 	return address
 }
 
+// HasTap implements Network.
+func (Switch) HasTap() bool { return false }
+
 // Addresses implements Network.
 func (Switch) Addresses() []netip.Addr { return nil }
 
@@ -109,6 +115,9 @@ func (t Tap) Renamed(name string) Tap {
 	t.Name, t.text = name, name+strings.TrimPrefix(t.text, t.Name)
 	return t
 }
+
+// HasTap implements Network.
+func (Tap) HasTap() bool { return true }
 
 // Addresses implements Network.
 func (Tap) Addresses() []netip.Addr { return nil }
@@ -167,6 +176,9 @@ func (r Routed) OnTap(name string) Routed {
 	r.text = strings.Join(parts, ",")
 	return r
 }
+
+// HasTap implements Network.
+func (Routed) HasTap() bool { return true }
 
 // Addresses implements Network.
 func (r Routed) Addresses() []netip.Addr { return r.Config.Addresses }

@@ -33,6 +33,8 @@ type Network interface {
 	// String returns the network as --network has given it.
 	fmt.Stringer
 	Kind() Kind
+	// HasTap reports whether the VM's process opens a tap device for the card.
+	HasTap() bool
 	// Addresses returns the IP addresses that the VM's record gives the guest. On other networks the guest chooses its own.
 	Addresses() []netip.Addr
 	// Announces says by what the network finds the guest after a move.

@@ -17,14 +17,12 @@ import (
 	"tandem/internal/core/world"
 	"tandem/internal/host"
 	"tandem/internal/host/bootload"
-	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
-	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 	"tandem/internal/machine"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
-	"tandem/internal/services/filedisk"
 )
 
 // Loader finds out what a VM starts from its own disk, as firmware and a boot loader would, each
@@ -108,21 +106,13 @@ type startDisk struct {
 // openStart opens a disk beside whoever has it.
 func openStart(ctx context.Context, slot site.Slot, address string) (*startDisk, error) {
 	d := &startDisk{ctx: ctx, left: readBytes}
-	device, isDevice := site.Device(address)
-	switch {
-	case nbd.IsURL(address):
-		r, err := snapshot.Look(ctx, address)
+	if v := volume.Of(address); volume.IsShared(v) {
+		r, err := v.Read(ctx)
 		if err != nil {
 			return nil, err
 		}
 		d.read, d.size, d.close = r.ReadAt, r.Size(), r.Close
-	case isDevice:
-		f, err := filedisk.OpenFile(device, filedisk.Options{ReadOnly: true, Direct: true, Shared: true})
-		if err != nil {
-			return nil, err
-		}
-		d.read, d.size, d.close = f.ReadAt, f.Size(), f.Close
-	default:
+	} else {
 		f, err := os.Open(address) // without a lock: the VM has it
 		if err != nil {
 			return nil, host.Why(err)

@@ -3,19 +3,17 @@
 package site
 
 import (
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 
 	"tandem/internal/base/atomicfile"
 	"tandem/internal/core/world"
 	hostfiles "tandem/internal/host"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/filedisk"
 )
 
@@ -35,27 +33,20 @@ const (
 	rehearsalFile = "rehearsal"
 )
 
-var replicatedAddress = regexp.MustCompile(`^` + world.ReplicatedPrefix + `[0-9a-f]{12}$`)
-
-// NewReplicated returns the address for a new replicated disk.
-func NewReplicated() string {
-	var id [6]byte
-	rand.Read(id[:])
-	return world.ReplicatedPrefix + hex.EncodeToString(id[:])
+func isAddress(address string) bool {
+	_, is := volume.ReplicatedAt(address)
+	return is
 }
-
-// IsReplicated reports whether an address is a valid one of a replicated disk.
-func IsReplicated(address string) bool { return replicatedAddress.MatchString(address) }
 
 // IsDiskFile reports whether a file in a DiskDir is one that a copy opens.
 func IsDiskFile(name string) bool {
 	id, rest, _ := strings.Cut(name, diskSuffix)
-	return name == dirMark || name == rehearsalFile || IsReplicated(world.ReplicatedPrefix+id) && rest != asideSuffix
+	return name == dirMark || name == rehearsalFile || isAddress(world.ReplicatedPrefix+id) && rest != asideSuffix
 }
 
 // Resolve returns the file of a replicated disk. Any other address is returned as it is.
 func (d DiskDir) Resolve(address string) string {
-	if !replicatedAddress.MatchString(address) {
+	if !isAddress(address) {
 		return address
 	}
 	return filepath.Join(string(d), strings.TrimPrefix(address, world.ReplicatedPrefix)+diskSuffix)
@@ -67,7 +58,7 @@ func (d DiskDir) List() (map[string]fs.FileInfo, error) {
 	disks := map[string]fs.FileInfo{}
 	for _, e := range entries {
 		id, raw := strings.CutSuffix(e.Name(), diskSuffix)
-		if address := world.ReplicatedPrefix + id; raw && replicatedAddress.MatchString(address) {
+		if address := world.ReplicatedPrefix + id; raw && isAddress(address) {
 			if info, err := e.Info(); err == nil && info.Mode().IsRegular() {
 				disks[address] = info
 			}
@@ -108,7 +99,7 @@ func (d DiskDir) Remove(address string) error {
 }
 
 func (d DiskDir) forgetChanges(address string) error {
-	if !replicatedAddress.MatchString(address) {
+	if !isAddress(address) {
 		return errNoAddress(address)
 	}
 	file := d.Resolve(address)

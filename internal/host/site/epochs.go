@@ -58,11 +58,10 @@ func (d *sharedDisks) check(address string, user wire.User, takeover event.Epoch
 	d.mu.Lock()
 	passed := d.checked[address] == takeover
 	d.mu.Unlock()
-	v := volume.Of(address)
-	if passed || v == nil || takeover < 2 {
+	if passed || takeover < 2 {
 		return nil
 	}
-	if err := v.CheckEpoch(context.Background(), user, takeover-1); err != nil {
+	if err := volume.Of(address).CheckEpoch(context.Background(), user, takeover-1); err != nil {
 		return err
 	}
 	d.mu.Lock()
@@ -115,7 +114,7 @@ func (s *Site) OpenForBoot(epoch event.Epoch) (d world.Devices, isBehind bool, e
 	}
 	return d, slices.ContainsFunc(s.cfg.Slots, func(slot Slot) bool { // a store also refuses a disk that somebody else has
 		v, ctx := volume.Of(slot.Disk), context.Background()
-		return v != nil && hasLaterEpoch(v.CheckEpoch(ctx, s.userFor(slot), max(epoch-1, 1))) && v.CheckEpoch(ctx, s.userFor(slot), math.MaxInt64) == nil
+		return hasLaterEpoch(v.CheckEpoch(ctx, s.userFor(slot), max(epoch-1, 1))) && v.CheckEpoch(ctx, s.userFor(slot), math.MaxInt64) == nil
 	}), err
 }
 

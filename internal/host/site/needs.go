@@ -5,9 +5,8 @@ package site
 import (
 	"path/filepath"
 
-	"tandem/internal/core/world"
 	"tandem/internal/host/confine"
-	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/filedisk"
 )
 
@@ -17,18 +16,11 @@ func (s *Site) Needs() (n confine.Needs) {
 	n.Write = appendSome(appendSome(n.Write, s.cfg.Snapshots), string(s.cfg.Disks))
 	n.Ioctls = []uint32{filedisk.ExtentsIoctl}
 	for i, slot := range s.cfg.Slots {
-		n.Names = n.Names || slot.Drive || world.IsReplicated(slot.Disk) // which may move to a store
-		if device, ok := Device(slot.Disk); ok {
-			n.Devices, n.Ioctls = append(n.Devices, device), append(n.Ioctls, filedisk.ReserveIoctls()...)
-		}
+		n.Names = n.Names || slot.Drive // which may get a disk from a store
+		volume.Of(slot.Disk).Need(&n)
 		switch {
 		case slot.Discs != nil:
 			n.Read = append(n.Read, slot.Discs.reads()...)
-		case nbd.IsURL(slot.Disk):
-			certificates, socket, host := nbd.Opens(slot.Disk)
-			n.Read = appendSome(n.Read, certificates)
-			n.Sockets = appendSome(n.Sockets, socket)
-			n.Host(host)
 		case slot.ReadOnly:
 			n.Read = append(n.Read, slot.Disk)
 		case slot.Mode.Own(): // and the mark beside it

@@ -24,7 +24,7 @@ func errNoAddress(address string) error {
 // file returns this host's file for a replicated disk.
 func (s *Site) file(address string) (string, error) {
 	switch {
-	case !replicatedAddress.MatchString(address):
+	case !isAddress(address):
 		return "", errNoAddress(address)
 	case s.cfg.Disks == "":
 		return "", fmt.Errorf("disk %s: only a VM in a cluster can have this kind of disk", address)

@@ -10,6 +10,7 @@ import (
 	"tandem/internal/base/atomicfile"
 	"tandem/internal/core/world"
 	hostfiles "tandem/internal/host"
+	"tandem/internal/host/volume"
 )
 
 // This file keeps copies of disks from being trusted or overwritten after a fork. The rule: a copy that may be stale loses its
@@ -69,7 +70,7 @@ func (d DiskDir) Alone() []byte {
 
 // SetAside gives the copy of a disk a new address that no VM uses, and returns it.
 func (d DiskDir) SetAside(address string) (string, error) {
-	aside := NewReplicated()
+	aside := volume.NewReplicated().Address()
 	if err := atomicfile.Write(d.Resolve(aside)+asideSuffix, 0o600, []byte(address)); err != nil {
 		return "", err
 	}
@@ -84,7 +85,7 @@ func (d DiskDir) SetAside(address string) (string, error) {
 
 // FormerAddress returns the address that a copy had before it was set aside, or "" for any other copy.
 func (d DiskDir) FormerAddress(address string) string {
-	if b, _ := hostfiles.ReadPlain(d.Resolve(address)+asideSuffix, 64); IsReplicated(string(b)) {
+	if b, _ := hostfiles.ReadPlain(d.Resolve(address)+asideSuffix, 64); isAddress(string(b)) {
 		return string(b)
 	}
 	return ""

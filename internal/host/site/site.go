@@ -22,6 +22,7 @@ import (
 	"tandem/internal/host/nic"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/host/tap"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/filedisk"
 	"tandem/internal/services/netswitch"
@@ -113,7 +114,7 @@ func realm(a world.Arbiter) string {
 // Release gives up what Open has not taken.
 func (s *Site) Prepare() (err error) {
 	for i, slot := range s.cfg.Slots {
-		if _, ok := Device(slot.Disk); ok {
+		if volume.Of(slot.Disk).Kind() == volume.KindDevice {
 			d, err := s.openReader(slot.Disk)
 			if err != nil {
 				s.Release()
@@ -202,7 +203,7 @@ func (s *Site) ownDisk(i int) (*filedisk.Disk, error) {
 		return s.own[i], nil
 	}
 	slot := s.cfg.Slots[i]
-	if IsShared(slot.Disk) {
+	if volume.IsShared(volume.Of(slot.Disk)) {
 		return nil, fmt.Errorf("disk %s: a replicated disk must be a local file on each host, not shared storage", slot.Disk)
 	}
 	if err := makeDisk(slot.Disk, slot.Size); err != nil {
@@ -270,7 +271,7 @@ func (s *Site) Follow() world.Pending[world.Devices] {
 				}
 				continue
 			}
-			if !slot.Reads || !IsShared(slot.Disk) {
+			if !slot.Reads || !volume.IsShared(volume.Of(slot.Disk)) {
 				continue
 			}
 			r, e := s.openReader(slot.Disk)
@@ -372,7 +373,7 @@ func (s *Site) Insert(source string, epoch event.Epoch) world.Pending[world.Disk
 		if name, ok := world.Disc(source); ok {
 			return s.openDisc(name)
 		}
-		if _, ok := Device(source); ok { // out of reach once this process, or its backup's, is confined
+		if volume.Of(source).Kind() == volume.KindDevice { // out of reach once this process, or its backup's, is confined
 			return nil, fmt.Errorf("disk %s: a block device can only be given when the VM starts; to attach or move a disk while it runs, use an nbd:// address", source)
 		}
 		d, err := s.openShared(source, Slot{}, epoch)
@@ -396,9 +397,6 @@ func (s *Site) Note(slot event.DeviceID, source, mirror string) world.Pending[bo
 		for _, disk := range []string{source, mirror} {
 			if disk == "" || world.IsReplicated(disk) { // only a primary without a backup is given one
 				continue
-			}
-			if !IsShared(disk) {
-				return false, fmt.Errorf("disk %s: give an nbd:// address, so that every host can reach the disk", disk)
 			}
 			d, err := s.openReader(disk)
 			if err != nil {

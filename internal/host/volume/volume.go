@@ -1,30 +1,43 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package volume has the kinds of disk that a cluster's VM can have, and answers what a recovery asks of each.
+// Package volume describes a VM's disks, and the kinds of storage that a disk can be on.
 //
-// A recovery continues from records that may lack the latest claims. It must neither boot a stale disk unasked, nor let a copy
-// continue whose memory is older than its disk. The simulations take their disks from Kinds (test/matrix).
+// A Volume answers what the cluster and the replica ask of every kind. A package that has rules of its own for each kind implements
+// Cases, so a new kind does not compile until all of them handle it. The simulations take their disks from Kinds (test/matrix).
 package volume
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"net"
+	"slices"
 	"strings"
+	"time"
 
-	"tandem/internal/core/world"
+	"tandem/client"
+	"tandem/internal/host/confine"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/store/wire"
 )
 
-// Volume is a disk that outlives a VM's process.
+// Volume is what a drive holds.
 type Volume interface {
+	// Address returns the volume as --disk gives it.
+	Address() string
 	Kind() Kind
-	// Forks reports whether each server has its own copy. The VM then boots only from a current one, and a server that
-	// continues alone must record a fork.
-	Forks() bool
-	// CheckEpoch returns world.ErrOutdated if the disk is known to have been opened after an epoch of a VM. A copy whose memory
+	// Location identifies the volume, however its address is spelled.
+	Location() Location
+	// ClusterOptions returns the options that a cluster's VM may give, or the reason why it can't have this volume.
+	ClusterOptions() ([]string, error)
+	// Need adds what a process needs in order to open the volume.
+	Need(*confine.Needs)
+	// Measure returns the size in bytes, whoever uses the volume. It is 0 if only the VM's record knows the size.
+	Measure(context.Context) (uint64, error)
+	// Read opens the volume for reading, whoever uses it.
+	Read(context.Context) (snapshot.Source, error)
+	// CheckEpoch returns world.ErrOutdated if the volume is known to have been opened after an epoch of a VM. A copy whose memory
 	// is from that epoch must not continue on it.
 	CheckEpoch(ctx context.Context, vm wire.User, epoch event.Epoch) error
 }
@@ -34,65 +47,81 @@ type Kind string
 
 // The kinds.
 const (
+	KindEmpty      Kind = "empty"
+	KindFile       Kind = "file"
 	KindReplicated Kind = "replicated"
 	KindStore      Kind = "store"
 	KindDevice     Kind = "device"
 )
 
-// Kinds lists all kinds.
+// Kinds lists the kinds that hold the data of a cluster's VM.
 var Kinds = []Kind{KindReplicated, KindStore, KindDevice}
 
-// Of returns the volume at an address. It returns nil for a file, a disc or an empty drive.
+// Cases has a method for each type of Volume.
+type Cases[T any] interface {
+	Empty() T
+	File(File) T
+	Replicated(Replicated) T
+	Store(Store) T
+	Device(Device) T
+}
+
+// Match calls the method of cases for a volume.
+func Match[T any](v Volume, cases Cases[T]) T {
+	switch v := v.(type) {
+	case Empty:
+		return cases.Empty()
+	case File:
+		return cases.File(v)
+	case Replicated:
+		return cases.Replicated(v)
+	case Store:
+		return cases.Store(v)
+	case Device:
+		return cases.Device(v)
+	}
+	panic(fmt.Sprintf("volume: Cases has no method for %T", v))
+}
+
+// Of returns the volume at an address. It does not check that the volume exists.
 func Of(address string) Volume {
-	switch path, isDevice := strings.CutPrefix(address, "block:"); {
+	if r, is := ReplicatedAt(address); is || address == r.Address() {
+		return r
+	}
+	switch path, isDevice := strings.CutPrefix(address, devicePrefix); {
+	case address == client.EmptyDrive:
+		return Empty{}
 	case isDevice:
 		return Device{Path: path}
 	case nbd.IsURL(address):
 		return Store{URL: address}
-	case world.IsReplicated(address):
-		return Replicated{}
 	}
-	return nil
+	return File{Path: address}
 }
 
-// Replicated is a disk of which each copy of the VM writes its own file.
-type Replicated struct{}
+// IsShared reports whether all hosts reach the same data at a volume's address.
+func IsShared(v Volume) bool { return slices.Contains(Kinds, v.Kind()) && v.Kind() != KindReplicated }
 
-// Kind implements Volume.
-func (Replicated) Kind() Kind { return KindReplicated }
-
-// Forks implements Volume.
-func (Replicated) Forks() bool { return true }
-
-// CheckEpoch implements Volume. A copy's own file always matches its memory.
-func (Replicated) CheckEpoch(context.Context, wire.User, event.Epoch) error { return nil }
-
-// Store is an export of an NBD server.
-type Store struct{ URL string }
-
-// Kind implements Volume.
-func (Store) Kind() Kind { return KindStore }
-
-// Forks implements Volume.
-func (Store) Forks() bool { return false }
-
-// CheckEpoch implements Volume.
-func (s Store) CheckEpoch(ctx context.Context, vm wire.User, epoch event.Epoch) error {
-	err := nbd.CheckEpoch(ctx, s.URL, vm, epoch)
-	if errors.Is(err, nbd.ErrFenced) {
-		return fmt.Errorf("%w: %w", world.ErrOutdated, err)
-	}
-	return err
+// Location identifies a volume.
+type Location struct {
+	Host, Port string // of an NBD server; for a Unix socket, Host is empty and Port is the socket's path
+	Name       string // the export's name, the device's path, or else the address
 }
 
-// Device is a block device that all servers reach by one path, and that has persistent reservations.
-type Device struct{ Path string }
+// Is reports whether two locations are the same volume. It resolves host names, because a server may have a name and several addresses.
+func (p Location) Is(ctx context.Context, q Location) bool {
+	if p == q {
+		return true
+	}
+	if p.Host == "" || q.Host == "" || p.Port != q.Port || p.Name != q.Name {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	addresses, _ := net.DefaultResolver.LookupHost(ctx, p.Host)
+	others, _ := net.DefaultResolver.LookupHost(ctx, q.Host)
+	return slices.ContainsFunc(addresses, func(a string) bool { return slices.Contains(others, a) })
+}
 
-// Kind implements Volume.
-func (Device) Kind() Kind { return KindDevice }
-
-// Forks implements Volume.
-func (Device) Forks() bool { return false }
-
-// CheckEpoch implements Volume. A reservation can't be read without privileges, so the device tells only by refusing to be opened.
-func (Device) CheckEpoch(context.Context, wire.User, event.Epoch) error { return nil }
+// Server returns the HOST:PORT of an NBD server.
+func (p Location) Server() string { return net.JoinHostPort(p.Host, p.Port) }

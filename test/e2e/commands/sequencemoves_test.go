@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 	"tandem/internal/services/filedisk"
 	"tandem/test/lab"
@@ -202,7 +201,7 @@ func (s *sequence) detach() bool {
 }
 
 func (s *sequence) moveDisk() bool {
-	drive, to := s.rng.IntN(drives), vmspec.Replicated
+	drive, to := s.rng.IntN(drives), "replicated"
 	if !runs(s.infos[s.vm]) || s.vms[s.vm].disks[drive] == "" {
 		return false
 	}

@@ -20,7 +20,6 @@ import (
 	"tandem/client"
 	"tandem/internal/base/tier"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/vmspec"
 	"tandem/test/lab"
 )
 
@@ -29,7 +28,7 @@ func newWebCluster(t *testing.T, disk string, hosts ...string) (*lab.Lab, *lab.W
 	t.Helper()
 	img := lab.Guest(t)
 	l, _ := lab.NewCluster(t, img, hosts...)
-	if disk == vmspec.Replicated {
+	if disk == "replicated" {
 		img = lab.Guest(t) // the store holds the first one open
 	}
 	l.Ask(hosts[0], "create", "web", "--image", img, "--memory", "256M", "--ft", "--start", "--host", hosts[0],

@@ -14,6 +14,7 @@ import (
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/node/tasks/taskstest"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 var plant = client.Scope{VMs: []string{"plant-*"}, Images: []string{"debian"}}
@@ -44,8 +45,8 @@ func TestTokens(t *testing.T) {
 
 // A limited token gives its VMs nothing that leads to a host's files or another VM, and keeps what an administrator gave them.
 func TestTenantSpecs(t *testing.T) {
-	other := client.VM{Name: "secret", Spec: client.Spec{Disks: []client.Disk{recordstest.Disk}, Groups: []string{"theirs"}, Network: "tap:theirs,bridge=br0"}}
-	judge := tenant{Scope: plant, cluster: &registry.Snapshot{VMs: []client.VM{other}}}
+	other := registry.VM{Name: "secret", Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{recordstest.Disk}, Groups: []string{"theirs"}, Network: "tap:theirs,bridge=br0"})}
+	judge := tenant{Scope: plant, cluster: &registry.Snapshot{VMs: []registry.VM{other}}}
 	for spec, allowed := range map[string]bool{
 		`"image": "debian", "disks": ["replicated", "empty"], "network": "tap:mine,bridge=br0", "groups": ["mine"], "firmware": "uefi"`: true,
 		`"image": "secret"`:                     false,
@@ -58,11 +59,11 @@ func TestTenantSpecs(t *testing.T) {
 		`"groups": ["theirs"]`:                  false,
 		`"network": "tap:theirs,bridge=br0"`:    false,
 	} {
-		v := client.VM{Name: "plant-1"}
+		v := registry.VM{Name: "plant-1"}
 		if err := json.Unmarshal([]byte("{"+spec+"}"), &v.Spec); err != nil {
 			t.Fatal(err)
 		}
-		if added, kept := judge.checkSpec(v, client.Spec{}), judge.checkSpec(v, v.Spec); client.OutOfScope.Is(added) == allowed || kept != nil {
+		if added, kept := judge.checkSpec(v, vmspec.Parse(client.Spec{})), judge.checkSpec(v, v.Spec); client.OutOfScope.Is(added) == allowed || kept != nil {
 			t.Errorf("%s: added %v, kept %v", spec, added, kept)
 		}
 	}

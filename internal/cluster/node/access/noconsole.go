@@ -12,6 +12,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/volume"
 )
 
 // A token without console rights may manage VMs, but neither see nor change the inside of a guest.
@@ -24,10 +25,10 @@ type guestAccess = func(*http.Request) string
 // These are for routes where it depends on the request whether it reaches a guest.
 var (
 	ByAttachedDisk = byRequest(func(q client.AttachRequest) string {
-		return unless(vmspec.IsReplicated(q.Disk), "attach a disk from a store, because the guest could boot from it, or it could hold another guest's data")
+		return unless(volume.Parse(q.Disk).IsReplicated(), "attach a disk from a store, because the guest could boot from it, or it could hold another guest's data")
 	})
 	ByMovedDisk = byRequest(func(q client.DiskMoveRequest) string {
-		return unless(q.Disk == vmspec.Replicated, "move a disk to a store, because whoever runs the store can read and change the disk")
+		return unless(volume.Parse(q.Disk).IsNew(), "move a disk to a store, because whoever runs the store can read and change the disk")
 	})
 	// An image for the CD-ROM drive and another network need the role admin in any case.
 	BySettings = byRequest(func(q client.VMChange) string {
@@ -39,7 +40,7 @@ var (
 		var s client.Spec
 		_ = json.Unmarshal(q.Settings["checks"], &s.Checks) // the route refuses what is not a list of texts
 		sends := func(c vmspec.ServiceCheck) bool { return c.Send != "" || c.Secret != "" }
-		return unless(!slices.ContainsFunc(vmspec.ServiceChecks(s), sends), "set a check with send or secret, because it could give the guest's service any command")
+		return unless(!slices.ContainsFunc(vmspec.Parse(s).Checks(), sends), "set a check with send or secret, because it could give the guest's service any command")
 	})
 )
 

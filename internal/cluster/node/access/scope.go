@@ -10,6 +10,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/registry"
 )
 
 // A token that is limited to some VMs can use only the routes that have one of these rules. Its role applies as well.
@@ -22,7 +23,7 @@ var (
 
 	OwnInfo     = &api.ScopeRule{Narrow: func(s client.Scope, v any) any { return narrowInfo(s, v.(client.Info)) }}
 	OwnNodes    = &api.ScopeRule{Narrow: narrowNodes}
-	OwnVMs      = listOf(func(s client.Scope, v client.VMInfo) bool { return s.HasVM(v.Name) })
+	OwnVMs      = listOf(func(s client.Scope, v registry.VMInfo) bool { return s.HasVM(v.Name) })
 	OwnDisks    = listOf(func(s client.Scope, f client.ReplicatedFile) bool { return s.HasVM(f.VM) })
 	OwnNames    = listOf(client.Scope.HasVM)
 	OwnArchives = &api.ScopeRule{Narrow: narrowArchives}
@@ -147,7 +148,7 @@ func NarrowMessage(s client.Scope, kind string, data []byte) []byte {
 	case "node":
 		return recode(data, func(n client.NodeInfo) (any, bool) { return narrowNode(n), true })
 	case "vm":
-		return recode(data, func(v client.VMInfo) (any, bool) { return v, s.HasVM(v.Name) })
+		return recode(data, func(v registry.VMInfo) (any, bool) { return v, s.HasVM(v.Name) })
 	case "gone":
 		return recode(data, func(g client.Gone) (any, bool) { return g, g.Kind == "node" || s.HasVM(g.Name) })
 	case "event":

@@ -19,6 +19,7 @@ import (
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/world"
 	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 )
 
@@ -36,7 +37,7 @@ func (t tenant) create(q client.CreateRequest) error {
 	if err := useVM(t.Scope, q.Name); err != nil {
 		return err
 	}
-	return t.checkSpec(client.VM{Name: q.Name, Spec: q.Spec}, client.Spec{})
+	return t.checkSpec(registry.VM{Name: q.Name, Spec: vmspec.Parse(q.Spec)}, vmspec.Spec{})
 }
 
 func (t tenant) change(q client.VMChange) error {
@@ -45,11 +46,11 @@ func (t tenant) change(q client.VMChange) error {
 	if !exists {
 		return api.NotFound("VM", name)
 	}
-	was := v.Spec
-	if err := vmspec.Apply(q.Settings, &v.Spec, true); err != nil {
+	next, err := v.Spec.Change(q.Settings, true)
+	if err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
-	return t.checkSpec(v, was)
+	return t.checkSpec(registry.VM{VMRecord: v.VMRecord, Spec: next}, v.Spec)
 }
 
 func (t tenant) clone(q client.CloneRequest) error {
@@ -57,13 +58,12 @@ func (t tenant) clone(q client.CloneRequest) error {
 		return err
 	}
 	if len(q.Networks) > 0 {
-		v := client.VM{Name: q.Name}
-		v.Spec.SetNetworks(q.Networks)
-		if err := t.checkSpec(v, client.Spec{}); err != nil {
+		v := registry.VM{Name: q.Name, Spec: vmspec.Spec{Cards: nic.Cards(q.Networks)}}
+		if err := t.checkSpec(v, vmspec.Spec{}); err != nil {
 			return err
 		}
 	}
-	return each(q.Disks, nil, t.checkDisk)
+	return each(volume.ParseAll(q.Disks), nil, t.checkDisk)
 }
 
 func (t tenant) rewind(q client.RewindRequest) error {
@@ -73,16 +73,16 @@ func (t tenant) rewind(q client.RewindRequest) error {
 func (t tenant) pin(q client.PinRequest) error {
 	return each([]string{q.Image}, []string{""}, t.checkImage)
 }
-func (t tenant) attach(q client.AttachRequest) error     { return t.checkDisk(q.Disk) }
-func (t tenant) moveDisk(q client.DiskMoveRequest) error { return t.checkDisk(q.Disk) }
+func (t tenant) attach(q client.AttachRequest) error     { return t.checkDisk(volume.Parse(q.Disk)) }
+func (t tenant) moveDisk(q client.DiskMoveRequest) error { return t.checkDisk(volume.Parse(q.Disk)) }
 
 func (t tenant) deleteDisk(struct{}) error {
 	id := strings.TrimPrefix(t.request.PathValue("disk"), world.ReplicatedPrefix)
-	return t.checkDisk(client.Disk(world.ReplicatedPrefix + id))
+	return t.checkDisk(volume.Parse(world.ReplicatedPrefix + id))
 }
 
 // checkSpec checks only what a VM did not have before, so a tenant keeps what an administrator has given the VM.
-func (t tenant) checkSpec(v client.VM, was client.Spec) error {
+func (t tenant) checkSpec(v registry.VM, was vmspec.Spec) error {
 	before, after := fieldsOf(was), fieldsOf(v.Spec)
 	for _, name := range slices.Sorted(maps.Keys(after)) {
 		if reach := vmspec.ReachOf(name); reach != vmspec.Harmless && reach != vmspec.IntoGuest && !bytes.Equal(before[name], after[name]) {
@@ -105,14 +105,14 @@ func (t tenant) checkSpec(v client.VM, was client.Spec) error {
 }
 
 // sendersOf lists the VMs that the rules name. The status shows whether each of those exists.
-func sendersOf(s client.Spec) (vms []string) {
-	for _, r := range vmspec.Rules(s) {
+func sendersOf(s vmspec.Spec) (vms []string) {
+	for _, r := range s.Rules() {
 		vms = append(vms, r.VMs...)
 	}
 	return vms
 }
 
-func fieldsOf(s client.Spec) (fields map[string]json.RawMessage) {
+func fieldsOf(s vmspec.Spec) (fields map[string]json.RawMessage) {
 	b, _ := json.Marshal(s) // a Spec always has an encoding
 	_ = json.Unmarshal(b, &fields)
 	return fields
@@ -147,11 +147,11 @@ func (t tenant) checkFile(path string) error {
 }
 
 // checkDisk allows new replicated disks, and those that only VMs of the scope have or had.
-func (t tenant) checkDisk(disk client.Disk) error {
+func (t tenant) checkDisk(disk volume.Disk) error {
 	switch {
-	case disk.IsEmpty() || vmspec.IsNewReplicated(disk):
+	case disk.IsEmpty() || disk.IsNew():
 		return nil
-	case !vmspec.IsReplicated(disk):
+	case !disk.IsReplicated():
 		return t.Refuse("use the disk %.80q, which could hold another VM's data: use replicated disks", disk)
 	}
 	owners := t.ownersOf(disk.Address())
@@ -180,7 +180,7 @@ func (t tenant) ownersOf(disk string) (vms []string) {
 
 // checkGroup refuses a group of other VMs, which would be kept off the hosts of this one.
 func (t tenant) checkGroup(group string) error {
-	if t.otherVM(func(s client.Spec) bool { return slices.Contains(s.Groups, group) }) {
+	if t.otherVM(func(s vmspec.Spec) bool { return slices.Contains(s.Groups, group) }) {
 		return t.Refuse("join the group %.80q, which other VMs use: choose another name", group)
 	}
 	return nil
@@ -191,13 +191,13 @@ func (t tenant) checkNetwork(network string) error {
 	card, _ := nic.ParseCard(network) // the route reports a bad one
 	cfg, isTap := card.Tap()
 	sameTap := func(c nic.Card) bool { other, is := c.Tap(); return is && other.Name == cfg.Name }
-	inUse := func(v client.VM) bool { return slices.Contains(specs.NetworksOf(v.Spec), network) }
+	inUse := func(v registry.VM) bool { return slices.Contains(specs.NetworksOf(v.Spec), network) }
 	switch {
 	case card.Network().Announces() == nic.OwnAddresses: // it could be the address of any machine that the servers reach
 		return t.Refuse("choose a routed address: %s", askAdmin)
 	case card.Kind() == nic.KindPrivate: // it reaches all routed guests, and the outside from the server's address
 		return t.Refuse("give a VM a private card: %s", askAdmin)
-	case isTap && t.otherVM(func(s client.Spec) bool { return slices.ContainsFunc(vmspec.Cards(s), sameTap) }):
+	case isTap && t.otherVM(func(s vmspec.Spec) bool { return slices.ContainsFunc(s.Cards, sameTap) }):
 		return t.Refuse("use the tap device %.80q, which is taken: choose another name", cfg.Name)
 	case card.Kind() == nic.KindNone, card.Kind() == nic.KindBridge, !isTap && slices.ContainsFunc(t.cluster.VMs, inUse):
 		return nil
@@ -206,8 +206,8 @@ func (t tenant) checkNetwork(network string) error {
 }
 
 // checkMACs refuses another VM's MAC address. The route would refuse it too, but its message would name that VM.
-func (t tenant) checkMACs(v client.VM, was client.Spec) error {
-	others := &registry.Snapshot{VMs: slices.DeleteFunc(slices.Clone(t.cluster.VMs), func(v client.VM) bool { return t.HasVM(v.Name) })}
+func (t tenant) checkMACs(v registry.VM, was vmspec.Spec) error {
+	others := &registry.Snapshot{VMs: slices.DeleteFunc(slices.Clone(t.cluster.VMs), func(v registry.VM) bool { return t.HasVM(v.Name) })}
 	var f client.Failure
 	if !slices.Equal(v.Spec.Networks(), was.Networks()) && errors.As(specs.CheckMACs(others, v), &f) && f.Code == http.StatusConflict {
 		return t.Refuse("use a MAC address that is taken on that network: choose another with mac=ADDRESS")
@@ -216,6 +216,6 @@ func (t tenant) checkMACs(v client.VM, was client.Spec) error {
 }
 
 // otherVM reports whether a VM outside the scope has a spec that matches.
-func (t tenant) otherVM(match func(client.Spec) bool) bool {
-	return slices.ContainsFunc(t.cluster.VMs, func(v client.VM) bool { return !t.HasVM(v.Name) && match(v.Spec) })
+func (t tenant) otherVM(match func(vmspec.Spec) bool) bool {
+	return slices.ContainsFunc(t.cluster.VMs, func(v registry.VM) bool { return !t.HasVM(v.Name) && match(v.Spec) })
 }

@@ -24,7 +24,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/ocf"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 )
 
 // Agents serves the requests about address agents.
@@ -42,7 +41,7 @@ func (as *Agents) List(ctx context.Context) ([]client.AddressInfo, error) {
 	}
 	list := []client.AddressInfo{}
 	for _, v := range s.VMs {
-		card, _ := vmspec.Route(v.Spec)
+		card, _ := v.Spec.Route()
 		for _, address := range card.Public() {
 			list = append(list, describe(s, v, address))
 		}
@@ -55,7 +54,7 @@ func (as *Agents) List(ctx context.Context) ([]client.AddressInfo, error) {
 	return list, nil
 }
 
-func describe(s *registry.Snapshot, v client.VM, address netip.Addr) client.AddressInfo {
+func describe(s *registry.Snapshot, v registry.VM, address netip.Addr) client.AddressInfo {
 	agent := s.AgentOf(v, address)
 	i := client.AddressInfo{VM: v.Name, AddressAgent: agent.Public}
 	i.Address = address
@@ -94,7 +93,7 @@ func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (no
 	if v.Deleted {
 		return none, api.Refuse("%s is being deleted, and can no longer be changed", vm)
 	}
-	card, routed := vmspec.Route(v.Spec)
+	card, routed := v.Spec.Route()
 	if !routed {
 		return none, api.Refuse("%s has no routed card: give it one with tandem set %[1]s --network route:ADDRESS", vm)
 	}
@@ -164,7 +163,7 @@ func (as *Agents) Delete(ctx context.Context, vm string, query url.Values) (none
 }
 
 // loadAgents is LoadVM for a VM that must have an agent.
-func (as *Agents) loadAgents(ctx context.Context, vm string) (*etcd.Client, *registry.Snapshot, client.VM, error) {
+func (as *Agents) loadAgents(ctx context.Context, vm string) (*etcd.Client, *registry.Snapshot, registry.VM, error) {
 	c, s, v, err := as.Records.LoadVM(ctx, vm)
 	if err == nil && len(s.AgentsOf(v)) == 0 {
 		err = client.Failure{Code: http.StatusNotFound, Reason: client.NoSuch("address agent"), Err: fmt.Errorf("%s has no address agent: tandem address set gives it one", vm)}
@@ -185,16 +184,16 @@ func choose(vm string, candidates []netip.Addr, given netip.Addr) (netip.Addr, e
 	return given, nil
 }
 
-func otherAgents(s *registry.Snapshot, v client.VM, address netip.Addr) []registry.AddressAgent {
+func otherAgents(s *registry.Snapshot, v registry.VM, address netip.Addr) []registry.AddressAgent {
 	return slices.DeleteFunc(slices.Clone(s.AgentsOf(v)), func(a registry.AddressAgent) bool { return a.Public.Address == address })
 }
 
-func (as *Agents) save(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, agents []registry.AddressAgent, request string) error {
-	record := &registry.AddressAgents{Made: v.Made, Agents: agents}
+func (as *Agents) save(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM, agents []registry.AddressAgent, request string) error {
+	record := &registry.AddressAgents{Agents: agents}
 	if len(agents) == 0 {
 		record = nil
 	}
-	if err := c.SaveAddressAgents(ctx, s, v.Name, record); err != nil {
+	if err := c.SaveSide(ctx, s, v, record); err != nil {
 		return err
 	}
 	as.Records.RecordRequest(ctx, c, v.Name, 0, "%s", request)

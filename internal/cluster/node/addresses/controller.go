@@ -23,7 +23,6 @@ import (
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 )
 
 // Controller follows the routed addresses of this server's copies. It brings the addresses of the primaries to this server, and
@@ -88,7 +87,7 @@ func (ac *Controller) Keep(ctx context.Context) (changed bool, _ error) {
 	now, wanted := ac.local.System.Uptime(), map[netip.Addr]bool{}
 	for _, p := range copies {
 		v, _ := s.VM(p.VM)
-		card, routed := vmspec.Route(v.Spec)
+		card, routed := v.Spec.Route()
 		if !routed {
 			continue
 		}

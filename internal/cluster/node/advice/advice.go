@@ -168,7 +168,7 @@ func (r Advisor) adviseWithRecords(view *judge.View) (a *client.Advice) {
 	return a
 }
 
-func (r Advisor) adviseOn(i client.VMInfo) *client.Advice {
+func (r Advisor) adviseOn(i registry.VMInfo) *client.Advice {
 	if i.Conditions.Has(condition.NotRunning) || i.Conditions.Has(condition.WaitsForProof) {
 		if a := r.adviseStart(r.Records.Newest(), i.VM); a != nil {
 			return a
@@ -179,7 +179,7 @@ func (r Advisor) adviseOn(i client.VMInfo) *client.Advice {
 }
 
 // adviseStart returns nil if neither a lost server, nor stale disks, nor maintenance keep a VM from running.
-func (r Advisor) adviseStart(s *registry.Snapshot, v client.VM) *client.Advice {
+func (r Advisor) adviseStart(s *registry.Snapshot, v registry.VM) *client.Advice {
 	sight := r.SightOf(s)
 	left := sight.ServersLeft(nil)
 	var lost []string

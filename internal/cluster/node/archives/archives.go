@@ -27,7 +27,6 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/ship"
 	"tandem/internal/services/archive"
 )
@@ -80,7 +79,7 @@ func (ct *Catalog) Add(ctx context.Context, q client.ArchiveRequest) (client.Arc
 	if err != nil {
 		return client.Archive{}, explainOpening(q, err)
 	}
-	if err := c.SaveArchive(ctx, s, name, &r); err != nil {
+	if err := c.Save(ctx, s, name, &r); err != nil {
 		return client.Archive{}, err
 	}
 	added := describe(s, name)
@@ -233,7 +232,7 @@ func describe(s *registry.Snapshot, name string) client.Archive {
 		a.Proxy = ifSet(proxy.String())
 	}
 	for _, v := range s.VMs {
-		if vmspec.ArchivingOf(v.Spec).Name == name && !v.Deleted {
+		if v.Spec.Archive().Name == name && !v.Deleted {
 			a.VMs = append(a.VMs, v.Name)
 		}
 	}
@@ -288,7 +287,7 @@ func (ct *Catalog) Confirm(ctx context.Context, name string, q client.ArchiveKey
 		return struct{}{}, api.Refuse("this is the key of another archive: repeat 'tandem archive add' to see that of %s again", name)
 	}
 	r.Confirmed = true
-	return struct{}{}, c.SaveArchive(ctx, s, name, &r)
+	return struct{}{}, c.Save(ctx, s, name, &r)
 }
 
 // Remove makes the cluster forget an archive that no VM writes to.
@@ -316,7 +315,7 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 	if err := api.Gate(ctx, lost...); err != nil {
 		return struct{}{}, err
 	}
-	return struct{}{}, c.SaveArchive(ctx, s, name, nil)
+	return struct{}{}, c.Save[registry.Archive](ctx, s, name, nil)
 }
 
 // lossOfSpools names the log that servers have yet to upload to an archive. They discard it when the archive is removed.

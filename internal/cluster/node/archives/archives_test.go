@@ -13,6 +13,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/rewind"
 	"tandem/internal/services/archive"
 )
@@ -25,7 +26,7 @@ type site struct {
 
 func newSite(t *testing.T, id string, q client.ArchiveRequest) site {
 	s := site{t, &registry.Snapshot{Identity: registry.Identity{ID: id}, Nodes: []client.Node{{Name: "a"}, {Name: "b"}}, Archives: map[string]registry.Archive{},
-		VMs: []client.VM{{Name: "db", Made: time.Now(), Spec: client.Spec{Archive: "offsite"}}}, States: map[string]registry.State{"db": {Epoch: 1}}}}
+		VMs: []registry.VM{{Name: "db", Made: time.Now(), Spec: vmspec.Parse(client.Spec{Archive: "offsite"})}}, States: map[string]registry.State{"db": {Epoch: 1}}}}
 	s.add(q)
 	return s
 }

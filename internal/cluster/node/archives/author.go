@@ -11,11 +11,9 @@ import (
 	"net/http"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/services/archive"
 )
 
@@ -24,7 +22,7 @@ const ownEpochs = 1000
 
 // authorOf describes a VM as the writer of a branch. A cluster that was restored or recovered begins new branches, because the
 // original cluster may still run somewhere.
-func authorOf(s *registry.Snapshot, v client.VM) archive.Author {
+func authorOf(s *registry.Snapshot, v registry.VM) archive.Author {
 	if v.Name == "" {
 		return archive.Author{}
 	}
@@ -42,7 +40,7 @@ func authorOf(s *registry.Snapshot, v client.VM) archive.Author {
 }
 
 // runOf returns the run that begins with the start of a VM in an epoch.
-func runOf(s *registry.Snapshot, v client.VM, epoch uint64) archive.Run {
+func runOf(s *registry.Snapshot, v registry.VM, epoch uint64) archive.Run {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d %d", s.Identity.ID, s.Identity.Generation, v.Made.UnixNano(), epoch))
 	return archive.Run(binary.LittleEndian.Uint64(sum[:]))
 }
@@ -54,8 +52,8 @@ func (src source) noteRewind(ctx context.Context, s *registry.Snapshot, m archiv
 }
 
 // NotePeriods tells the archive of a VM that does not run about the VM's periods, for those who prune it from outside.
-func (ct *Catalog) NotePeriods(ctx context.Context, v client.VM) error {
-	s, settings := ct.records.Newest(), vmspec.ArchivingOf(v.Spec)
+func (ct *Catalog) NotePeriods(ctx context.Context, v registry.VM) error {
+	s, settings := ct.records.Newest(), v.Spec.Archive()
 	hasRun := s.States[v.Name].Epoch > 0
 	if settings.Name == "" || !hasRun || observe.IsOn(s, v) {
 		return nil
@@ -75,6 +73,6 @@ func (ct *Catalog) NotePeriods(ctx context.Context, v client.VM) error {
 func retentionOf(b *archive.Base) archive.Retention {
 	var d definition
 	_ = json.Unmarshal(b.Definition, &d) // After an error, the defaults apply.
-	settings := vmspec.ArchivingOf(d.Spec)
+	settings := d.Spec.Archive()
 	return archive.Retention{Keep: settings.Keep, Daily: settings.Daily}
 }

@@ -10,7 +10,6 @@ import (
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 )
 
 // definition is the part of a VM's records that is stored with each base.
@@ -21,12 +20,12 @@ type definition struct {
 }
 
 // definitionOf describes a VM as it runs. The result must not change with time alone, because each change causes a new base.
-func definitionOf(s *registry.Snapshot, v client.VM) definition {
-	d := definition{Definition: snapshots.Definition{FT: v.FT, Spec: vmspec.WithUUID(specs.AsItRuns(v, s.States[v.Name]))}}
+func definitionOf(s *registry.Snapshot, v registry.VM) definition {
+	d := definition{Definition: snapshots.Definition{FT: v.FT, Spec: specs.AsItRuns(v, s.States[v.Name]).WithUUID()}}
 	if r := s.Schedule(v); r != nil && r.Every > 0 {
 		d.Snapshots = &client.ScheduleRequest{Every: r.Every, Keep: r.Keep, First: new(time.Unix(r.Next.Unix()%r.Every, 0).UTC())}
 	}
-	if r := s.Verification(v); r.Every != 0 || r.Never {
+	if r := s.Verifications[v.Name]; r.Every != 0 || r.Never {
 		d.Verifying = &client.VerifyScheduleRequest{Every: r.Every, Rate: r.Rate}
 	}
 	return d

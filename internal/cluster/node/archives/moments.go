@@ -18,7 +18,6 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/history"
 	"tandem/internal/host/rewind"
 	"tandem/internal/services/archive"
@@ -39,7 +38,7 @@ func sourceOf(ctx context.Context, s *registry.Snapshot, vm string, in client.Mo
 	}
 	v, _ := s.VM(vm)
 	all := slices.Sorted(maps.Keys(s.Archives))
-	name := cmp.Or(in.Archive, vmspec.ArchivingOf(v.Spec).Name)
+	name := cmp.Or(in.Archive, v.Spec.Archive().Name)
 	if name == "" && len(all) == 1 {
 		name = all[0]
 	}

@@ -15,8 +15,6 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/history"
 	"tandem/internal/host/rewind"
 	"tandem/internal/host/snapshot"
@@ -57,7 +55,7 @@ type patching struct {
 // patchHost returns the host that can rewind a VM by a patch, or "" if its disks must be replaced.
 func (w *rewinding) patchHost(s *registry.Snapshot) string {
 	v, _ := s.VM(w.Of)
-	logged := !w.Request.DiscardPresent && w.At.AsOf.IsZero() && vmspec.ArchivingOf(v.Spec).Name == w.source.archive
+	logged := !w.Request.DiscardPresent && w.At.AsOf.IsZero() && v.Spec.Archive().Name == w.source.archive
 	wantsWholeDisks := w.Request.As != "" || w.Request.RewriteDisks
 	if wantsWholeDisks || w.rw.Local.Witness {
 		return ""
@@ -113,7 +111,7 @@ func (p *patching) claim(ctx context.Context, r *tasks.Run, j *rewind.Job, diffe
 		return err
 	}
 	need.Snapshots += data
-	if len(specs.ReplicatedDisks(p.w.Definition.Spec)) > 0 {
+	if len(p.w.Definition.Spec.ReplicatedDisks()) > 0 {
 		need.Disks = data
 	}
 	return p.w.claim(ctx, r, need)
@@ -122,7 +120,7 @@ func (p *patching) claim(ctx context.Context, r *tasks.Run, j *rewind.Job, diffe
 // smallDisks is the amount of data, in bytes, up to which disks are always compared, because that takes only seconds.
 const smallDisks = 1 << 30
 
-func (p *patching) compareRunning(ctx context.Context, s *registry.Snapshot, v client.VM, j *rewind.Job) ([]history.Extent, error) {
+func (p *patching) compareRunning(ctx context.Context, s *registry.Snapshot, v registry.VM, j *rewind.Job) ([]history.Extent, error) {
 	differ, err := p.comparePresent(ctx, j, authorOf(s, v).Run)
 	p.w.Result.Unread = !isKnownDamaged(s, v) && !hasSmallDisks(v, j)
 	if err != nil || p.w.Result.Unread {
@@ -134,12 +132,12 @@ func (p *patching) compareRunning(ctx context.Context, s *registry.Snapshot, v c
 	return all.List(), err
 }
 
-func isKnownDamaged(s *registry.Snapshot, v client.VM) bool {
-	r, inDisk := s.Verification(v), func(d client.Damage) bool { return d.Kind != client.SnapshotData && !d.Repaired }
+func isKnownDamaged(s *registry.Snapshot, v registry.VM) bool {
+	r, inDisk := s.Verifications[v.Name], func(d client.Damage) bool { return d.Kind != client.SnapshotData && !d.Repaired }
 	return slices.ContainsFunc(observe.DamageOf(s, v), inDisk) || r.Newest != nil && r.Newest.Unresolved > 0 || r.Completed != nil && r.Completed.Unresolved > 0
 }
 
-func hasSmallDisks(v client.VM, j *rewind.Job) bool {
+func hasSmallDisks(v registry.VM, j *rewind.Job) bool {
 	var bytes uint64
 	for slot, address := range v.Spec.Disks {
 		disk := j.Similar[event.DeviceID(slot)]
@@ -178,7 +176,7 @@ func (p *patching) comparePresent(ctx context.Context, j *rewind.Job, run archiv
 }
 
 // scanDisks reads a VM's disks, and returns the blocks in which they differ from the Job's base.
-func scanDisks(ctx context.Context, v client.VM, j *rewind.Job) (differ []history.Extent, err error) {
+func scanDisks(ctx context.Context, v registry.VM, j *rewind.Job) (differ []history.Extent, err error) {
 	for i, address := range v.Spec.Disks {
 		slot := event.DeviceID(i)
 		if address.IsEmpty() {
@@ -239,7 +237,7 @@ func (p *patching) extend(ctx context.Context, r *tasks.Run, j *rewind.Job, more
 	if added := (history.Count(all.List()) - history.Count(have)) * history.BlockSize; added > 0 {
 		need := r.Task().Need
 		need.Snapshots = added
-		if len(specs.ReplicatedDisks(p.w.Definition.Spec)) > 0 {
+		if len(p.w.Definition.Spec.ReplicatedDisks()) > 0 {
 			need.Disks += added
 		}
 		if err := r.Reserve(ctx, need); err != nil {

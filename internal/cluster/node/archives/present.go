@@ -55,7 +55,7 @@ func awaitPresent(ctx context.Context, rc *records.Records, vm string) error {
 }
 
 // checkPresent returns an error if the archive lacks a VM's present state.
-func checkPresent(ctx context.Context, s *registry.Snapshot, v client.VM, now time.Time) error {
+func checkPresent(ctx context.Context, s *registry.Snapshot, v registry.VM, now time.Time) error {
 	status, host := observe.ArchiveOf(s, v, now), s.Claims[v.Name].Node
 	switch r := s.Alive[host].Archived[v.Name]; {
 	case s.States[v.Name].Epoch == 0: // it has never run
@@ -75,7 +75,7 @@ func checkPresent(ctx context.Context, s *registry.Snapshot, v client.VM, now ti
 }
 
 // checkLastRun is checkPresent for a VM that is off.
-func checkLastRun(ctx context.Context, s *registry.Snapshot, v client.VM) error {
+func checkLastRun(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
 	src, err := sourceOf(ctx, s, v.Name, client.Moment{})
 	if err != nil {
 		return err

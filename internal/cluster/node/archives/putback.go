@@ -72,7 +72,7 @@ func (rw *Rewinder) PutBack(ctx context.Context, vm string, q client.PutBackRequ
 	return nil, err
 }
 
-func (w *puttingBack) admit(ctx context.Context, s *registry.Snapshot, v client.VM) error {
+func (w *puttingBack) admit(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
 	switch q := w.Request; {
 	case !strings.HasPrefix(string(q.Path), "/") || len(q.Path) > 4096 || strings.Contains(string(q.Path), "\x00"):
 		return api.Refuse("give the absolute path of a file or a directory in the guest")

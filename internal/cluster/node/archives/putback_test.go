@@ -20,7 +20,7 @@ import (
 func TestPutBackAwaitsBase(t *testing.T) {
 	b := newRewindBed(t)
 	b.Finish(client.TaskRewind, b.rewind(client.RewindRequest{As: "db"}))
-	v, err := b.Records.Change(b.Admin, "db", func(v *client.VM) { v.Spec.Archive = "near" })
+	v, err := b.Records.Change(b.Admin, "db", func(v *registry.VM) { v.Spec = v.Spec.Edit(func(s *client.Spec) { s.Archive = "near" }) })
 	c, s := b.Load()
 	epoch := s.Claims["db"].Epoch + 2
 	b.Must(err, c.BeginAfter(b.Admin, s, "db", epoch, "P"), c.SaveState(b.Admin, s, "db", registry.State{Epoch: epoch}),

@@ -11,7 +11,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 	"tandem/internal/host/rewind"
 )
@@ -30,9 +29,9 @@ type repairAttempt struct {
 // keepRepairing begins the repairs that are due. Only KeepVerifying calls it, so rw.repairs needs no lock.
 func (rw *Rewinder) keepRepairing(ctx context.Context, s *registry.Snapshot) {
 	for _, v := range s.VMs {
-		run, tried := s.Verification(v).Newest, rw.repairs[v.Name]
+		run, tried := s.Verifications[v.Name].Newest, rw.repairs[v.Name]
 		foundDamage := run != nil && !run.Running && run.Unresolved > 0
-		if !foundDamage || vmspec.ArchivingOf(v.Spec).Name == "" {
+		if !foundDamage || v.Spec.Archive().Name == "" {
 			continue
 		}
 		if tried.owner == run.Owner && run.Number <= tried.upTo {

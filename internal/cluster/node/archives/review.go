@@ -11,14 +11,14 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/vmspec"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/core/history"
 	"tandem/internal/services/archive"
 )
 
 // isLatestOf reports whether a moment is the latest that a VM has written to its archive.
-func isLatestOf(v client.VM, m client.Moment) bool {
-	own := vmspec.ArchivingOf(v.Spec).Name
+func isLatestOf(v registry.VM, m client.Moment) bool {
+	own := v.Spec.Archive().Name
 	return own != "" && cmp.Or(m.Archive, own) == own && m.Time.IsZero() && m.AsOf.IsZero() && m.Branch == ""
 }
 

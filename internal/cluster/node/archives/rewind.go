@@ -25,8 +25,10 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 	"tandem/internal/host/rewind"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
 )
@@ -98,17 +100,18 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 	if err := json.Unmarshal(w.moment.Base.Definition, d); err != nil {
 		return api.Failf(http.StatusBadGateway, "the archive has an invalid definition of %s: choose another moment", vm)
 	}
-	d.Spec.Archive = w.source.archive
+	archiveName := w.source.archive
 	if q.As != "" && q.As != vm {
-		if cards := len(vmspec.Cards(d.Spec)); !q.Boot && len(q.Networks) > cards {
+		if cards := len(d.Spec.Cards); !q.Boot && len(q.Networks) > cards {
 			return api.Refuse("%s had %d network cards, and its memory knows no others: give fewer --network, or add --boot", vm, cards)
 		}
-		q.Networks = specs.SecondCards(client.VM{Name: vm, Spec: d.Spec}, q.Networks, !q.Boot)
+		q.Networks = specs.SecondCards(registry.VM{Name: vm, Spec: d.Spec}, q.Networks, !q.Boot)
 		if err := checkOwnNetwork(s, vm, *q); err != nil {
 			return err
 		}
-		d.FT, d.Snapshots, d.Verifying, d.Spec.Archive = false, nil, nil, ""
+		d.FT, d.Snapshots, d.Verifying, archiveName = false, nil, nil, ""
 	}
+	d.Spec = d.Spec.Edit(func(s *client.Spec) { s.Archive = archiveName })
 	sizes := map[int]uint64{}
 	for slot := range d.Spec.Disks {
 		if size := w.moment.Base.DiskSize(slot); size > 0 {
@@ -126,8 +129,7 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 
 // checkOwnNetwork refuses a second VM that would resume with MAC addresses that are already in use on its network.
 func checkOwnNetwork(s *registry.Snapshot, vm string, q client.RewindRequest) error {
-	second := client.VM{Name: q.As}
-	second.Spec.SetNetworks(q.Networks)
+	second := registry.VM{Name: q.As, Spec: vmspec.Spec{Cards: nic.Cards(q.Networks)}}
 	if q.Boot || specs.CheckMACs(s, second) == nil {
 		return nil
 	}
@@ -174,13 +176,13 @@ func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
 		size := data[archive.DiskImage(event.DeviceID(slot))]
 		switch q := w.Request; {
 		case q.As == "":
-			if vmspec.IsReplicated(w.Definition.Spec.Disks[slot]) {
+			if w.Definition.Spec.Disks[slot].IsReplicated() {
 				n.Disks += size
 			}
-		case i >= len(q.Disks) || vmspec.IsReplicated(q.Disks[i]):
+		case i >= len(q.Disks) || volume.Parse(q.Disks[i]).IsReplicated():
 			n.Disks += size
 		default:
-			n.Stores[q.Disks[i].Address()] = size
+			n.Stores[volume.Parse(q.Disks[i]).Address()] = size
 		}
 	}
 	return n, nil
@@ -367,7 +369,7 @@ func (w *rewinding) dropSnapshot(ctx context.Context, r *tasks.Run) error {
 		return err
 	case !s.ReadsSnapshot(vm, name):
 		return w.rw.Snapshots.DropByName(ctx, vm, name)
-	case s.Fillings[vm].Whole:
+	case s.Provisionings[vm].Whole:
 		r.Warn("the snapshot %s has the VM's memory until its first start: you can delete it afterwards", name)
 	case w.Patch != nil:
 		r.Warn("to complete the disks, repeat the rewind")

@@ -27,6 +27,7 @@ import (
 	"tandem/internal/cluster/node/tasks/taskstest"
 	"tandem/internal/cluster/node/vms"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/history"
 	"tandem/internal/host/rewind"
 	"tandem/internal/host/snapshot"
@@ -81,7 +82,7 @@ func newRewindBed(t *testing.T) *rewindBed {
 		b.Must(builder.Apply(b.Admin, image, []archive.Change{{End: 1, Data: block(text)}}), builder.Resize(b.Admin, image, history.BlockSize))
 	}
 	spec := client.Spec{CPUs: 1, Memory: 64 << 20, Kernel: "/kernel", Pins: &client.Pins{Kernel: kernel}, Disks: []client.Disk{recordstest.Disk}, Sizes: []uint64{rewoundSize}, DeletionProtection: true}
-	d, err := json.Marshal(snapshots.Definition{Spec: spec})
+	d, err := json.Marshal(snapshots.Definition{Spec: vmspec.Parse(spec)})
 	b.Must(err, builder.Resize(b.Admin, archive.DiskImage(0), rewoundSize))
 	_, err = builder.Commit(b.Admin, archive.Base{BaseName: archive.BaseName{Time: at, Run: 1, Last: 1}, Definition: d})
 	b.Must(err)
@@ -117,8 +118,8 @@ func (b *rewindBed) has(vm, content string) (file string) {
 		file = b.Local.DiskDir(vm).Resolve(v.Spec.Disks[0].Address())
 	}
 	data, _ := os.ReadFile(file)
-	if left := snapshot.Names(b.Local.SnapshotsOf(vm)); exists != (content != "") || !bytes.HasPrefix(data, []byte(content)) || s.Filling(v) != nil || len(left) > 0 {
-		b.Fatalf("%s exists: %v, with %.4q, the filling %v and the snapshots %q; want %q", vm, exists, data, s.Filling(v), left, content)
+	if left := snapshot.Names(b.Local.SnapshotsOf(vm)); exists != (content != "") || !bytes.HasPrefix(data, []byte(content)) || s.Provisioning(v) != nil || len(left) > 0 {
+		b.Fatalf("%s exists: %v, with %.4q, the filling %v and the snapshots %q; want %q", vm, exists, data, s.Provisioning(v), left, content)
 	}
 	return file
 }
@@ -136,7 +137,7 @@ func TestRewindTask(t *testing.T) {
 
 	inPlace := b.rewind(client.RewindRequest{Yes: true})
 	b.Refused(inPlace(), "deletion protection")
-	_, err := b.Records.Change(b.Admin, "db", func(v *client.VM) { v.Spec.DeletionProtection = false })
+	_, err := b.Records.Change(b.Admin, "db", func(v *registry.VM) { v.Spec.DeletionProtection = false })
 	b.Must(err)
 	b.Refused(b.rewind(client.RewindRequest{})(), "add --yes")
 	b.CancelEverywhere(client.TaskRewind, inPlace, func() { b.has("db", "now") })

@@ -20,6 +20,7 @@ import (
 	"tandem/internal/host/feed"
 	"tandem/internal/host/ship"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
 )
@@ -132,7 +133,7 @@ func brief(err error) string {
 	return fmt.Sprintf("%.400s", err)
 }
 
-func (s *session) record() (*registry.Snapshot, client.VM) {
+func (s *session) record() (*registry.Snapshot, registry.VM) {
 	now := s.records.Newest()
 	v, _ := now.VM(s.vm)
 	return now, v
@@ -141,7 +142,7 @@ func (s *session) record() (*registry.Snapshot, client.VM) {
 // Policy implements ship.VM.
 func (s *session) Policy() ship.Policy {
 	now, v := s.record()
-	settings, check := vmspec.ArchivingOf(v.Spec), now.ArchiveCheck(v)
+	settings, check := v.Spec.Archive(), now.ArchiveChecks[v.Name]
 	revision, _ := json.Marshal(definitionOf(now, v)) // it has nothing that could fail
 	r := now.Archives[settings.Name]
 	p := ship.Policy{Revision: string(revision), Pruning: archive.Pruning{Retention: archive.Retention{Keep: settings.Keep, Daily: settings.Daily}, Of: retentionOf},
@@ -149,7 +150,7 @@ func (s *session) Policy() ship.Policy {
 	if check.Error != "" {
 		p.CheckFailed = archive.MillisOf(check.Ended)
 	}
-	p.Compare = comparisonAsked(check, now.Verification(v).Completed)
+	p.Compare = comparisonAsked(check, now.Verifications[v.Name].Completed)
 	return p
 }
 
@@ -171,7 +172,7 @@ func (s *session) Definition(ctx context.Context) (text json.RawMessage, files m
 	switch {
 	case v.Name == "":
 		return nil, nil, errors.New("the VM was deleted")
-	case slices.ContainsFunc(v.Spec.Disks, vmspec.SharesDisk):
+	case slices.ContainsFunc(v.Spec.Disks, volume.Disk.HasManyWriters):
 		return nil, nil, vmspec.ErrManyWriters
 	}
 	d := definitionOf(now, v)

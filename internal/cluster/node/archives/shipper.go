@@ -17,7 +17,6 @@ import (
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/ship"
 	"tandem/internal/services/archive"
 )
@@ -132,7 +131,7 @@ func (sh *Shipper) Keep(ctx context.Context, s *registry.Snapshot) {
 		want, known := sh.configFor(s, v, p)
 		old := sh.sessions[p.VM]
 		unchanged := old != nil && old.sessionConfig == want
-		unneeded := old == nil && v.Spec.Archive == ""
+		unneeded := old == nil && !v.Spec.HadArchive()
 		if !known || unchanged || unneeded {
 			continue
 		}
@@ -179,9 +178,9 @@ type sessionConfig struct {
 }
 
 // configFor returns the session that a replica needs. That is unknown for a primary that does not own the VM's claim.
-func (sh *Shipper) configFor(s *registry.Snapshot, v client.VM, p processes.Replica) (w sessionConfig, known bool) {
+func (sh *Shipper) configFor(s *registry.Snapshot, v registry.VM, p processes.Replica) (w sessionConfig, known bool) {
 	claim, began := s.Claims[v.Name], s.States[v.Name].Epoch
-	w = sessionConfig{p.Token, sh.targets[vmspec.ArchivingOf(v.Spec).Name], runOf(s, v, began), p.Status.Role == observe.RolePrimary}
+	w = sessionConfig{p.Token, sh.targets[v.Spec.Archive().Name], runOf(s, v, began), p.Status.Role == observe.RolePrimary}
 	return w, p.Status.Role != "" && (!w.leads || claim.Owner == p.Token && claim.Epoch >= began)
 }
 

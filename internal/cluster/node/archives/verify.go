@@ -14,7 +14,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/rewind"
 	"tandem/internal/services/archive"
 )
@@ -43,7 +42,7 @@ func (rw *Rewinder) beginVerify(ctx context.Context, vm string, q client.Moment,
 	}
 	w := &verifying{reading: reading{rw: rw, Of: vm, At: q}, Old: old}
 	if v, _ := s.VM(vm); isLatestOf(v, q) {
-		w.Counts, w.Keep = v.Made, vmspec.ArchivingOf(v.Spec).Keep
+		w.Counts, w.Keep = v.Made, v.Spec.Archive().Keep
 	}
 	if err = w.open(ctx); errors.Is(err, errUnopened) {
 		w.record(ctx, "", err)
@@ -104,19 +103,19 @@ func (w *verifying) verify(ctx context.Context, r *tasks.Run) error {
 
 func (w *verifying) record(ctx context.Context, lacks string, outcome error) {
 	if !w.Counts.IsZero() && ctx.Err() == nil {
-		w.rw.recordCheck(ctx, client.VM{Name: w.Of, Made: w.Counts}, lacks, outcome)
+		w.rw.recordCheck(ctx, registry.VM{Name: w.Of, Made: w.Counts}, lacks, outcome)
 	}
 }
 
 // recordCheck records the outcome of a verification. After a failure the VM gets a new base (session.Policy).
-func (rw *Rewinder) recordCheck(ctx context.Context, v client.VM, lacks string, outcome error) {
+func (rw *Rewinder) recordCheck(ctx context.Context, v registry.VM, lacks string, outcome error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	_ = rw.Records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error { // without a record, it is repeated
-		if now, _ := s.VM(v.Name); !now.Made.Equal(v.Made) {
+		if now, _ := s.VM(v.Name); !now.Is(v) {
 			return records.ErrForgotten
 		}
-		r, text := s.ArchiveCheck(v), "a restore from the archive was rehearsed, and is exact"
+		r, text := s.ArchiveChecks[v.Name], "a restore from the archive was rehearsed, and is exact"
 		r.Ended, r.Error = time.Now().UTC(), ""
 		if outcome != nil {
 			r.Error = fmt.Sprintf("%.400s", explain(outcome))
@@ -127,7 +126,7 @@ func (rw *Rewinder) recordCheck(ctx context.Context, v client.VM, lacks string, 
 		if errors.As(outcome, new(*archive.PackError)) || errors.Is(outcome, rewind.ErrDiverged) {
 			r.Damaged = r.Ended
 		}
-		err := c.SaveArchiveCheck(ctx, s, v.Name, &r)
+		err := c.SaveSide(ctx, s, v, &r)
 		if err == nil {
 			rw.Records.Event(ctx, c, v.Name, "archive", 0, "%s", text)
 		}
@@ -141,12 +140,12 @@ func (rw *Rewinder) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 	rw.keepRepairing(ctx, s)
 	for vm, report := range s.Alive[rw.Records.Self()].Archived {
 		v, exists := s.VM(vm)
-		r := s.ArchiveCheck(v)
-		if !exists || report.Last == 0 || len(rw.replays) > 0 || !verifyIsDue(r, vmspec.ArchivingOf(v.Spec).Verify, report.Base, now) {
+		r := s.ArchiveChecks[v.Name]
+		if !exists || report.Last == 0 || len(rw.replays) > 0 || !verifyIsDue(r, v.Made, v.Spec.Archive().Verify, report.Base, now) {
 			continue
 		}
 		r.Began = now.UTC()
-		if failed = c.SaveArchiveCheck(ctx, s, vm, &r); failed == nil {
+		if failed = c.SaveSide(ctx, s, v, &r); failed == nil {
 			rw.Local.Go(func() {
 				if _, err := rw.beginVerify(ctx, vm, client.Moment{}, oldIsDue()); err != nil {
 					rw.Local.Log.Warn("the rehearsal of a restore could not begin", "vm", vm, "err", err)
@@ -160,13 +159,13 @@ func (rw *Rewinder) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 
 // verifyIsDue reports whether to verify a VM's archive now. The first verification comes soon after the first base, and later
 // ones at the interval every.
-func verifyIsDue(r registry.ArchiveCheck, every time.Duration, base, now time.Time) bool {
+func verifyIsDue(r registry.ArchiveCheck, made time.Time, every time.Duration, base, now time.Time) bool {
 	again := min(every, verifyAgain)
 	switch {
 	case every == 0 || now.Sub(r.Began).Abs() < again:
 		return false
 	case r.Ended.IsZero():
-		return now.Sub(r.Made) >= again
+		return now.Sub(made) >= again
 	case r.Error != "":
 		return base.After(r.Ended) && now.Sub(r.Ended) >= again
 	}

@@ -43,6 +43,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/image"
@@ -112,7 +113,7 @@ type bootState struct {
 
 // NeedBootFiles returns the state of a spec's boot files, and starts fetching them if they are
 // missing. It does not wait.
-func (bc *Cache) NeedBootFiles(ctx context.Context, s *registry.Snapshot, spec client.Spec) bootState {
+func (bc *Cache) NeedBootFiles(ctx context.Context, s *registry.Snapshot, spec vmspec.Spec) bootState {
 	if spec.Pins == nil {
 		return bootState{Ready: true}
 	}
@@ -135,7 +136,7 @@ func (bc *Cache) NeedBootFiles(ctx context.Context, s *registry.Snapshot, spec c
 	return bootState{running: f.running, err: f.err}
 }
 
-func (bc *Cache) runFetch(ctx context.Context, f *fetch, spec client.Spec, peers []client.Node) {
+func (bc *Cache) runFetch(ctx context.Context, f *fetch, spec vmspec.Spec, peers []client.Node) {
 	verified, err := bc.fetchFiles(ctx, spec, peers)
 	bc.mu.Lock()
 	f.verified, f.err = verified, err
@@ -152,7 +153,7 @@ func (bc *Cache) runFetch(ctx context.Context, f *fetch, spec client.Spec, peers
 }
 
 // fetchFiles runs CacheBootFiles as a task, and downloads missing files from the given peers.
-func (bc *Cache) fetchFiles(ctx context.Context, spec client.Spec, peers []client.Node) (verified map[string]fs.FileInfo, err error) {
+func (bc *Cache) fetchFiles(ctx context.Context, spec vmspec.Spec, peers []client.Node) (verified map[string]fs.FileInfo, err error) {
 	do := func(ctx context.Context, _ func(client.Progress)) (err error) {
 		verified, err = bc.CacheBootFiles(spec, func(sum string, put func(io.Reader) error) error { return bc.Download(ctx, peers, sum, put) })
 		return err
@@ -169,7 +170,7 @@ func (bc *Cache) fetchFiles(ctx context.Context, spec client.Spec, peers []clien
 
 // CacheBootFiles puts all pinned files of a spec into the cache and returns them as they were verified.
 // download gets a file that this host lacks; it may be nil.
-func (bc *Cache) CacheBootFiles(spec client.Spec, download func(sum string, put func(io.Reader) error) error) (map[string]fs.FileInfo, error) {
+func (bc *Cache) CacheBootFiles(spec vmspec.Spec, download func(sum string, put func(io.Reader) error) error) (map[string]fs.FileInfo, error) {
 	if err := CheckPins(spec.Pins); err != nil {
 		return nil, err
 	}
@@ -278,7 +279,7 @@ func (bc *Cache) makeCache(cache image.BootCache) error {
 
 // Update fetches the boot files of all VMs, notes which VMs this host can't run, and
 // removes files that no VM needs.
-func (bc *Cache) Update(ctx context.Context, s *registry.Snapshot, now time.Time, withSnapshotVMs func([]client.VM) []client.VM) {
+func (bc *Cache) Update(ctx context.Context, s *registry.Snapshot, now time.Time, withSnapshotVMs func([]registry.VM) []registry.VM) {
 	lacks, bridges := map[string]string{}, goodBridges{}
 	for _, v := range s.VMs {
 		if err := bc.NeedBootFiles(ctx, s, v.Spec).err; err != nil {
@@ -300,7 +301,7 @@ func (bc *Cache) Update(ctx context.Context, s *registry.Snapshot, now time.Time
 
 // sweep removes the files that no VM needed at this sweep or at the previous one. The delay protects the files of a VM that is
 // about to be created.
-func (bc *Cache) sweep(cache image.BootCache, vms []client.VM) error {
+func (bc *Cache) sweep(cache image.BootCache, vms []registry.VM) error {
 	needed, pinned := map[string]bool{}, map[client.Pins]bool{}
 	for _, v := range vms {
 		p := v.Spec.Pins
@@ -336,7 +337,7 @@ func (bc *Cache) Lacking() map[string]string {
 }
 
 // PinnedSpec returns a spec whose image and files are those in the boot cache.
-func (bc *Cache) PinnedSpec(s client.Spec) client.Spec {
+func (bc *Cache) PinnedSpec(s vmspec.Spec) vmspec.Spec {
 	if s.Pins == nil {
 		return s
 	}
@@ -358,7 +359,7 @@ func (bc *Cache) PinnedSpec(s client.Spec) client.Spec {
 }
 
 // SeedPath returns the file with a spec's cloud-init seed, or "".
-func (bc *Cache) SeedPath(s client.Spec) string {
+func (bc *Cache) SeedPath(s vmspec.Spec) string {
 	if s.Pins == nil || s.Pins.Seed == "" {
 		return ""
 	}

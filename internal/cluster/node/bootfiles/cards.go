@@ -8,10 +8,10 @@ import (
 	"net/netip"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/route"
@@ -84,8 +84,8 @@ func JudgeCards(findings []Finding) (warnings []string, err error) {
 }
 
 // SurveyCards asks all hosts whether they can connect a VM's cards.
-func (bf *Finder) SurveyCards(ctx context.Context, s *registry.Snapshot, spec client.Spec) (warnings []string, err error) {
-	q := bootRequest{Network: spec.Network, Cards: spec.Networks()}
+func (bf *Finder) SurveyCards(ctx context.Context, s *registry.Snapshot, spec vmspec.Spec) (warnings []string, err error) {
+	q := bootRequest{Cards: spec.Networks()}
 	return JudgeCards(bf.Survey(ctx, s, q))
 }
 
@@ -93,7 +93,7 @@ func (bf *Finder) SurveyCards(ctx context.Context, s *registry.Snapshot, spec cl
 func (bf *Finder) VetChange(ctx context.Context, s *registry.Snapshot, before, now route.Config) error {
 	return vetChange(before, now, func(card route.Config) []Finding {
 		network := route.Prefix + card.String()
-		return bf.Survey(ctx, s, bootRequest{Network: network, Cards: []string{network}})
+		return bf.Survey(ctx, s, bootRequest{Cards: []string{network}})
 	})
 }
 

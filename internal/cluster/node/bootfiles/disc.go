@@ -18,6 +18,7 @@ import (
 	"tandem/internal/base/steady"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 	"tandem/internal/image"
 	"tandem/internal/machine/cdrom"
@@ -36,8 +37,8 @@ const (
 )
 
 // DiscSpec returns a spec that names nothing but an ISO image.
-func DiscSpec(file, sum string) client.Spec {
-	return client.Spec{CDROM: file, Pins: &client.Pins{CDROM: sum}}
+func DiscSpec(file, sum string) vmspec.Spec {
+	return vmspec.Spec{CDROM: file, Pins: &client.Pins{CDROM: sum}}
 }
 
 // PinDisc finds an ISO image on any host, and returns its hash. The hash is empty for an empty drive.
@@ -53,7 +54,7 @@ func (bf *Finder) PinDisc(ctx context.Context, s *registry.Snapshot, file string
 }
 
 // SpreadDisc returns once the hosts of a VM's copies have an ISO image. The other hosts fetch it when the VM's record names it.
-func (bc *Cache) SpreadDisc(ctx context.Context, s *registry.Snapshot, vm string, spec client.Spec) error {
+func (bc *Cache) SpreadDisc(ctx context.Context, s *registry.Snapshot, vm string, spec vmspec.Spec) error {
 	hosts := bc.records.VMHosts(s)
 	errs := make([]error, len(hosts))
 	var asking sync.WaitGroup
@@ -71,7 +72,7 @@ func (bc *Cache) SpreadDisc(ctx context.Context, s *registry.Snapshot, vm string
 	return errors.Join(errs...)
 }
 
-func (bc *Cache) fetchDiscAt(ctx context.Context, s *registry.Snapshot, h client.Node, spec client.Spec) error {
+func (bc *Cache) fetchDiscAt(ctx context.Context, s *registry.Snapshot, h client.Node, spec vmspec.Spec) error {
 	if h.Name == bc.records.Self() {
 		return bc.fetchDisc(ctx, s, spec)
 	}
@@ -90,7 +91,7 @@ func (bc *Cache) FetchDiscForPeer(ctx context.Context, q bootRequest) (struct{},
 	return struct{}{}, bc.fetchDisc(ctx, s, DiscSpec(q.CDROM, q.Pins.CDROM))
 }
 
-func (bc *Cache) fetchDisc(ctx context.Context, s *registry.Snapshot, spec client.Spec) error {
+func (bc *Cache) fetchDisc(ctx context.Context, s *registry.Snapshot, spec vmspec.Spec) error {
 	_, err := bc.fetchFiles(ctx, spec, bc.records.PeersUp(s))
 	return err
 }
@@ -131,7 +132,7 @@ func (bf *Finder) findDisc(path string, keep bool) (found, error) {
 }
 
 // DiscFlags tell a replica where the images for its CD-ROM drive are, if it has one.
-func (bc *Cache) DiscFlags(s client.Spec) ([]string, error) {
+func (bc *Cache) DiscFlags(s vmspec.Spec) ([]string, error) {
 	if s.CDROM == "" {
 		return nil, nil
 	}

@@ -19,6 +19,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/image"
@@ -215,7 +216,7 @@ func (d *peerDisk) Close() error {
 }
 
 // ImageDisk returns the size of a disk of a VM's image in bytes, or 0 if there is none.
-func (bf *Finder) ImageDisk(s client.Spec, slot int) (uint64, error) {
+func (bf *Finder) ImageDisk(s vmspec.Spec, slot int) (uint64, error) {
 	if s.Image == "" {
 		return 0, nil
 	}
@@ -249,13 +250,13 @@ func (bf *Finder) ImageDisk(s client.Spec, slot int) (uint64, error) {
 }
 
 // imageFor reports whether a VM's image has data for the new disk in a slot. It fails if that data does not fit.
-func (bf *Finder) imageFor(s client.Spec, slot int) (fill bool, err error) {
+func (bf *Finder) imageFor(s vmspec.Spec, slot int) (fill bool, err error) {
 	size, err := bf.ImageDisk(s, slot)
 	if err != nil || size == 0 {
 		return false, err
 	}
-	if s.Sizes[slot] < size {
-		return false, fmt.Errorf("a disk of %d MiB is too small for the image %s, whose disk has %d MiB: give --disk-size %dM or more", s.Sizes[slot]>>20, s.Image, size>>20, (size+1<<20-1)>>20)
+	if s.Disks[slot].Size < size {
+		return false, fmt.Errorf("a disk of %d MiB is too small for the image %s, whose disk has %d MiB: give --disk-size %dM or more", s.Disks[slot].Size>>20, s.Image, size>>20, (size+1<<20-1)>>20)
 	}
 	return true, nil
 }

@@ -62,9 +62,9 @@ type BootItem struct {
 func (b BootItem) String() string { return b.kind + " " + b.name }
 
 // BootItems lists what a spec names.
-func BootItems(s client.Spec, p *client.Pins) []BootItem {
+func BootItems(s vmspec.Spec, p *client.Pins) []BootItem {
 	all := []BootItem{{KindImage, s.Image, &p.Image}, {kindKernel, s.Kernel, &p.Kernel}, {kindInitrd, s.Initrd, &p.Initrd}, {kindFirmware, s.Firmware, &p.Firmware},
-		{kindDisc, vmspec.Disc(s, 0), &p.CDROM}, {kindSecondDisc, vmspec.Disc(s, 1), &p.SecondCDROM}}
+		{kindDisc, s.Disc(0), &p.CDROM}, {kindSecondDisc, s.Disc(1), &p.SecondCDROM}}
 	return slices.DeleteFunc(all, func(b BootItem) bool { return b.name == "" })
 }
 
@@ -76,7 +76,6 @@ type bootRequest struct {
 	Firmware string       `json:"firmware,omitempty"`
 	CDROM    string       `json:"cdrom,omitempty"`
 	Second   string       `json:"second_cdrom,omitempty"`
-	Network  string       `json:"network,omitempty"`
 	Cards    []string     `json:"cards,omitempty"` // all cards
 	Pins     *client.Pins `json:"pins,omitempty"`
 	Keep     bool         `json:"keep,omitempty"`  // copy what is found into the boot cache
@@ -84,13 +83,13 @@ type bootRequest struct {
 }
 
 // BootRequestOf returns the part of a spec that hosts ask each other about.
-func BootRequestOf(s client.Spec) bootRequest {
-	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, CDROM: vmspec.Disc(s, 0), Second: vmspec.Disc(s, 1),
-		Network: s.Network, Cards: s.Networks(), Pins: s.Pins}
+func BootRequestOf(s vmspec.Spec) bootRequest {
+	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, CDROM: s.Disc(0), Second: s.Disc(1),
+		Cards: s.Networks(), Pins: s.Pins}
 }
 
-func (q bootRequest) spec() client.Spec {
-	return client.Spec{Image: q.Image, Kernel: q.Kernel, Initrd: q.Initrd, Firmware: q.Firmware, CDROM: q.CDROM, SecondCDROM: q.Second, Network: q.Network, Pins: q.Pins}
+func (q bootRequest) spec() vmspec.Spec {
+	return vmspec.Spec{Image: q.Image, Kernel: q.Kernel, Initrd: q.Initrd, Firmware: q.Firmware, CDROM: q.CDROM, SecondCDROM: q.Second, Pins: q.Pins}
 }
 
 // found is what a host has under one name.
@@ -155,7 +154,7 @@ func (bf *Finder) FindForPeer(_ context.Context, q bootRequest) (Finding, error)
 
 // findHere reports what this host has.
 func (bf *Finder) findHere(q bootRequest) Finding {
-	networks := append([]string{q.Network}, q.Cards...)
+	networks := q.Cards
 	out := Finding{Items: map[string]found{}, Bridge: bridgeProblem(bf.local.System, networks...), Route: bf.vetRoute(networks)}
 	for _, item := range BootItems(q.spec(), &client.Pins{}) {
 		find := bf.findFile
@@ -198,7 +197,7 @@ func (bf *Finder) findImage(name string, keep bool) (f found, err error) {
 		return f, err
 	}
 	if keep {
-		_, err = bf.cache.CacheBootFiles(client.Spec{Image: name, Pins: &client.Pins{Image: f.Sum}}, nil)
+		_, err = bf.cache.CacheBootFiles(vmspec.Spec{Image: name, Pins: &client.Pins{Image: f.Sum}}, nil)
 	}
 	return f, err
 }
@@ -230,7 +229,7 @@ func (bf *Finder) findFile(path string, keep bool) (found, error) {
 
 // CheckBootFits refuses memory that the VM's kernel and initrd do not fit into. checked is false
 // if this host can't tell, because it lacks the files or they are damaged.
-func (bf *Finder) CheckBootFits(spec client.Spec) (checked bool, err error) {
+func (bf *Finder) CheckBootFits(spec vmspec.Spec) (checked bool, err error) {
 	if spec.Image != "" {
 		img, err := image.Store{Dir: bf.local.Images}.OpenBoot(spec.Image)
 		if err != nil {

@@ -10,13 +10,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 	"tandem/internal/image/debian"
@@ -31,16 +28,16 @@ const (
 )
 
 // markFirmware records in a spec whether its pinned files are x86-64 firmware.
-func markFirmware(s *client.Spec, isPCFirmware bool, imageArch string) error {
-	s.Labels = slices.DeleteFunc(slices.Clone(s.Labels), func(l string) bool { return l == specs.FirmwareLabel })
+func markFirmware(s *vmspec.Spec, isPCFirmware bool, imageArch string) error {
+	s.PCFirmware = isPCFirmware
 	if !isPCFirmware {
-		return vmspec.CheckWithoutPCFirmware(*s)
+		return s.CheckWithoutPCFirmware()
 	}
 	if imageArch == string(image.RISCV64) && s.Kernel == "" {
 		return fmt.Errorf("UEFI and BIOS firmware are for amd64 guests, and the image %s is for riscv64: leave out --firmware", s.Image)
 	}
-	s.Arch, s.Labels = string(image.AMD64), append(s.Labels, specs.FirmwareLabel)
-	return vmspec.CheckPCFirmware(*s)
+	s.Arch = string(image.AMD64)
+	return s.CheckPCFirmware()
 }
 
 // FetchFirmware makes sure that this host has a kind of firmware, before the hosts are surveyed. It does nothing

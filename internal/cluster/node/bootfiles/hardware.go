@@ -8,6 +8,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 )
 
@@ -40,7 +41,7 @@ func pinnedDisk(p *client.Pins, slot int) uint64 {
 }
 
 // ImageSlots returns those of a VM's new disks that are filled from its image. Each must be large enough.
-func (bf *Finder) ImageSlots(s client.Spec, made []int) (slots []int, err error) {
+func (bf *Finder) ImageSlots(s vmspec.Spec, made []int) (slots []int, err error) {
 	for _, slot := range slices.Sorted(slices.Values(made)) {
 		fill, err := bf.imageFor(s, slot)
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/image"
 )
@@ -24,7 +25,7 @@ const spreadTime = 5 * time.Second
 
 // Spread has all hosts fetch a spec's boot files, and waits a short time for them. A host that
 // needs longer, or fails, goes on by itself once the VM exists.
-func (bc *Cache) Spread(ctx context.Context, s *registry.Snapshot, spec client.Spec) {
+func (bc *Cache) Spread(ctx context.Context, s *registry.Snapshot, spec vmspec.Spec) {
 	ctx, cancel := context.WithTimeout(ctx, spreadTime)
 	defer cancel()
 	var asking sync.WaitGroup
@@ -39,7 +40,7 @@ func (bc *Cache) Spread(ctx context.Context, s *registry.Snapshot, spec client.S
 	asking.Wait()
 }
 
-func (bc *Cache) awaitFetch(ctx context.Context, s *registry.Snapshot, spec client.Spec) {
+func (bc *Cache) awaitFetch(ctx context.Context, s *registry.Snapshot, spec vmspec.Spec) {
 	if running := bc.NeedBootFiles(ctx, s, spec).running; running != nil {
 		select {
 		case <-running:

@@ -11,6 +11,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 )
 
@@ -45,7 +46,7 @@ func judgeBridge(findings []Finding) (warnings []string, err error) {
 type NotFoundError struct{ error }
 
 // Pin sets a spec's Pins and Arch from what the hosts have. self is the host that was asked.
-func Pin(s *client.Spec, findings []Finding, self string) error {
+func Pin(s *vmspec.Spec, findings []Finding, self string) error {
 	var pins client.Pins
 	arch, pcFirmware, ownArgs := "", false, ""
 	for _, item := range BootItems(*s, &pins) {
@@ -84,7 +85,7 @@ func Pin(s *client.Spec, findings []Finding, self string) error {
 }
 
 // CheckCommandLine refuses a change of --append with which a pinned VM would hang. On a witness, which has no boot files, it finds nothing.
-func (bc *Cache) CheckCommandLine(now, was client.Spec) error {
+func (bc *Cache) CheckCommandLine(now, was vmspec.Spec) error {
 	if now.Append == was.Append || now.Pins == nil || now.Pins.Image == "" {
 		return nil
 	}

@@ -5,38 +5,23 @@ package bootfiles
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
 	"tandem/client"
 	"tandem/internal/cluster/node/recordstest"
-	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 	"tandem/internal/machine"
 )
 
-// A VM with x86-64 firmware is kept to hosts that have the machine version for it, and boots that version even
-// if most hosts are older.
-func TestFirmwareNeedsNewHosts(t *testing.T) {
-	const old = machine.FirmwareVersion - 1
-	spec := client.Spec{Firmware: "uefi", Memory: machine.MinFirmwareRAM}
+// A VM with x86-64 firmware is a guest for amd64, and its record says that it boots through firmware.
+func TestPinFirmware(t *testing.T) {
+	spec := vmspec.Spec{Firmware: "uefi", Memory: machine.MinFirmwareRAM}
 	has := Finding{host: "a", Items: map[string]found{kindFirmware: {Sum: strings.Repeat("1", 64), PCFirmware: true}}}
-	if err := Pin(&spec, []Finding{has}, "a"); err != nil || spec.Arch != "amd64" {
-		t.Fatalf("architecture %q, error %v", spec.Arch, err)
-	}
-	for newest, want := range map[uint32]bool{old: false, machine.FirmwareVersion: true} {
-		alive := map[string]registry.Alive{"a": {Guests: []string{"amd64"}, Versions: []uint32{old, newest}}}
-		host := observe.HostOf(client.Node{Name: "a"}, alive, observe.HostSeen{})
-		fits := !slices.ContainsFunc(observe.DesiredOf(client.VM{Spec: spec}).Labels, func(l string) bool { return !slices.Contains(host.Labels, l) })
-		if fits != want {
-			t.Errorf("the VM fits a host with machine version %d: %v", newest, fits)
-		}
-	}
-	if got := specs.VersionFor(spec, old); got != machine.FirmwareVersion {
-		t.Errorf("it boots machine version %d", got)
+	if err := Pin(&spec, []Finding{has}, "a"); err != nil || spec.Arch != "amd64" || !vmspec.Parse(spec.Text()).PCFirmware {
+		t.Fatalf("got %+v, %v", spec, err)
 	}
 }
 
@@ -44,7 +29,7 @@ func TestFirmwareNeedsNewHosts(t *testing.T) {
 func TestCommandLineFits(t *testing.T) {
 	has := Finding{host: "a", Items: map[string]found{KindImage: {Sum: strings.Repeat("1", 64), Arch: "amd64", Append: "console=ttyS0 " + strings.Repeat("x", 1032)}}}
 	for size, fits := range map[int]bool{1000: true, 1001: false} {
-		if err := Pin(&client.Spec{Image: "long", Append: strings.Repeat("y", size)}, []Finding{has}, "a"); (err == nil) != fits {
+		if err := Pin(&vmspec.Spec{Image: "long", Append: strings.Repeat("y", size)}, []Finding{has}, "a"); (err == nil) != fits {
 			t.Errorf("%d bytes: %v", size, err)
 		}
 	}
@@ -74,7 +59,7 @@ func TestSweepBootFiles(t *testing.T) {
 	}
 	var b Cache
 	for _, stays := range []bool{true, false} {
-		err := b.sweep(cache, []client.VM{{Spec: client.Spec{Pins: &client.Pins{Image: recordstest.SumOf(manifest)}}}})
+		err := b.sweep(cache, []registry.VM{{Spec: vmspec.Parse(client.Spec{Pins: &client.Pins{Image: recordstest.SumOf(manifest)}})}})
 		if err != nil || !cache.Has(recordstest.SumOf(manifest)) || !cache.Has(recordstest.SumOf("kernel")) || cache.Has(recordstest.SumOf("unused")) != stays {
 			t.Errorf("the unused file should stay: %v; %v", stays, err)
 		}

@@ -14,24 +14,24 @@ import (
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/world"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // This file attaches replicated disks to a VM, detaches them, and deletes them.
 
 // planReplicated completes the attachment of a new replicated disk, or of one that was detached.
-func planReplicated(s *registry.Snapshot, v client.VM, c client.HardwareChange, size uint64) (client.HardwareChange, error) {
-	if c.Disk.Address() == vmspec.Replicated {
-		c.Disk, c.Bytes, c.New = c.Disk.At(site.NewReplicated()), size, true
+func planReplicated(s *registry.Snapshot, v registry.VM, c client.HardwareChange, size uint64) (client.HardwareChange, error) {
+	disk := volume.Parse(c.Disk)
+	if disk.IsNew() {
+		c.Disk, c.Bytes, c.New = disk.At(volume.NewReplicated()).Text(), size, true
 		return c, specs.CheckReplicatedSize(size)
 	}
-	d, detached := specs.DetachedDisk(v, c.Disk.Address())
+	d, detached := specs.DetachedDisk(v, disk.Address())
 	switch {
 	case !detached:
 		return c, api.Refuse("%s is not a disk that was detached from %s: tandem disk list shows detached disks, and replicated,size=50G creates a new one", c.Disk, v.Name)
-	case s.Filling(v) != nil:
+	case s.Provisioning(v) != nil:
 		return c, observe.CheckStartable(s, v)
 	}
 	c.Bytes, c.Returned = d.Size, true
@@ -40,26 +40,27 @@ func planReplicated(s *registry.Snapshot, v client.VM, c client.HardwareChange, 
 
 // prepareReplicated makes sure that the right host has the disk that is being attached. If the VM is off, that host's copies
 // become the only current ones, because the other hosts lack the new disk.
-func (fl *Filler) prepareReplicated(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, primary string) error {
-	d, _ := specs.DetachedDisk(v, c.Disk.Address())
+func (fl *Filler) prepareReplicated(ctx context.Context, s *registry.Snapshot, v registry.VM, c client.HardwareChange, primary string) error {
+	disk := volume.Parse(c.Disk).Address()
+	d, _ := specs.DetachedDisk(v, disk)
 	host, err := fl.attachHost(s, v, primary, d)
 	if err != nil {
 		return err
 	}
 	job := DiskJob{Adopt: primary == ""}
-	if c.New && !slices.Contains(observe.HoldersOf(s, c.Disk.Address()), host) {
-		job.Create, job.Bytes = c.Disk.Address(), c.Bytes
+	if c.New && !slices.Contains(observe.HoldersOf(s, disk), host) {
+		job.Create, job.Bytes = disk, c.Bytes
 	}
 	return fl.DiskJobAt(ctx, s, host, v.Name, job)
 }
 
 // attachHost returns the host on which the disk is added to the VM's other disks.
-func (fl *Filler) attachHost(s *registry.Snapshot, v client.VM, primary string, d client.DetachedDisk) (string, error) {
+func (fl *Filler) attachHost(s *registry.Snapshot, v registry.VM, primary string, d client.DetachedDisk) (string, error) {
 	var hosts []string
 	switch {
 	case primary != "":
 		hosts = []string{primary}
-	case len(specs.ReplicatedDisks(v.Spec)) > 0:
+	case len(v.Spec.ReplicatedDisks()) > 0:
 		if hosts = observe.UpHosts(s, observe.CurrentHosts(s, v)); len(hosts) == 0 {
 			return "", api.Refuse("%s: %s", v.Name, observe.WhereDisksAre(s, v))
 		}
@@ -85,13 +86,13 @@ func (fl *Filler) attachHost(s *registry.Snapshot, v client.VM, primary string, 
 // checkDetach refuses to detach a replicated disk from a stopped VM while no copy of the disk is current. Nobody could choose
 // a copy afterwards, so the disk could never be attached again. It allows the detachment if only dead hosts have the disk, or
 // if the VM's disks are incomplete anyway.
-func checkDetach(s *registry.Snapshot, v client.VM, disk string) error {
+func checkDetach(s *registry.Snapshot, v registry.VM, disk string) error {
 	holders := observe.HoldersOf(s, disk)
 	current := func(host string) bool { return s.Storage[host].VMs[v.Name].Current(s.Claims[v.Name], []string{disk}) }
 	mayReturn := func(host string) bool { h, _ := s.Node(host); return h.Dead == "" }
 	runs := observe.IsThere(observe.InstanceOf(s, v).Primary)
 	onlyOnDeadHosts := !slices.ContainsFunc(holders, mayReturn)
-	if runs || s.Filling(v) != nil || slices.ContainsFunc(holders, current) || onlyOnDeadHosts {
+	if runs || s.Provisioning(v) != nil || slices.ContainsFunc(holders, current) || onlyOnDeadHosts {
 		return nil
 	}
 	return api.Refuse("%s could not be attached to %s again, because none of its copies is current: first choose a copy from 'tandem disk list' "+
@@ -113,7 +114,7 @@ func (dr *Drives) Delete(ctx context.Context, id string) (struct{}, error) {
 		if vm := dr.relay.MovingTo(ctx, s, disk); vm != "" {
 			return api.Refuse("a disk of %s is being moved to %s: cancel that first with tandem disk move %s --cancel", vm, disk, vm)
 		}
-		var owners []client.VM
+		var owners []registry.VM
 		for _, v := range s.VMs {
 			if _, has := specs.DetachedDisk(v, disk); has {
 				if err := observe.CheckDeletable(v); err != nil {

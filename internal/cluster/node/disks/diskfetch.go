@@ -17,8 +17,8 @@ import (
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/filedisk"
 )
 
@@ -104,7 +104,7 @@ func (sg *Storage) receiveDisks(ctx context.Context, r *tasks.Run, from client.N
 
 // installDisks makes the received files this host's current copies, unless the disks may have changed since the transfer began.
 // before and was are the records and the VM at that time. The caller keeps replicas from starting meanwhile.
-func (sg *Storage) installDisks(ctx context.Context, before *registry.Snapshot, was client.VM, set diskSet, staging string) error {
+func (sg *Storage) installDisks(ctx context.Context, before *registry.Snapshot, was registry.VM, set diskSet, staging string) error {
 	c, s, err := sg.records.Load(ctx)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (sg *Storage) installDisks(ctx context.Context, before *registry.Snapshot, 
 	v, _ := s.VM(was.Name)
 	disks, _ := set.idle(s, v)
 	attached, dir := set.Detached == "", sg.local.DiskDir(was.Name)
-	vmChanged := !v.Made.Equal(was.Made) || v.Revision != was.Revision
+	vmChanged := !v.Is(was) || v.Revision != was.Revision
 	mayBeWritten := attached && (s.Claims[v.Name] != before.Claims[v.Name] || sg.table.HasReplica(v.Name))
 	if len(disks) == 0 || vmChanged || mayBeWritten {
 		return errDisksChanged
@@ -145,7 +145,7 @@ func (sg *Storage) installDisks(ctx context.Context, before *registry.Snapshot, 
 func (sg *Storage) ServeDiskStream(w http.ResponseWriter, r *http.Request) {
 	vm, paths := r.PathValue("name"), r.URL.Query()["disk"]
 	for i, disk := range paths {
-		if !etcd.ValidName(vm) || !site.IsReplicated(disk) {
+		if _, valid := volume.ReplicatedAt(disk); !etcd.ValidName(vm) || !valid {
 			api.Tell(w, api.Refuse("%.64q is not a replicated disk of a VM", disk))
 			return
 		}

@@ -5,6 +5,7 @@ package disks
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
@@ -18,7 +19,7 @@ import (
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nbd"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // Drives attaches, detaches, resizes and moves a VM's disks.
@@ -37,9 +38,9 @@ func NewDrives(rc *records.Records, rl *relay.Relay, filler *Filler, changer *ha
 }
 
 // change applies a change to a VM's disks, unless a create, clone or restore is still writing them.
-func (dr *Drives) change(ctx context.Context, name string, plan hardware.Plan) (client.VM, error) {
-	return dr.changer.Change(ctx, name, func(s *registry.Snapshot, v client.VM) (client.HardwareChange, error) {
-		if err := observe.NotFilling(s, v); err != nil {
+func (dr *Drives) change(ctx context.Context, name string, plan hardware.Plan) (registry.VM, error) {
+	return dr.changer.Change(ctx, name, func(s *registry.Snapshot, v registry.VM) (client.HardwareChange, error) {
+		if err := observe.CheckNotProvisioning(s, v); err != nil {
 			return client.HardwareChange{}, err
 		}
 		return plan(s, v)
@@ -47,65 +48,68 @@ func (dr *Drives) change(ctx context.Context, name string, plan hardware.Plan) (
 }
 
 // Resize enlarges a disk.
-func (dr *Drives) Resize(ctx context.Context, name string, q client.ResizeRequest) (client.VM, error) {
-	return dr.change(ctx, name, func(_ *registry.Snapshot, v client.VM) (client.HardwareChange, error) {
+func (dr *Drives) Resize(ctx context.Context, name string, q client.ResizeRequest) (registry.VM, error) {
+	return dr.change(ctx, name, func(_ *registry.Snapshot, v registry.VM) (client.HardwareChange, error) {
 		disk, err := specs.DiskIn(v, q.Slot)
 		switch {
-		case err != nil, !site.IsReplicated(disk.Address()):
-		case q.Bytes < v.Spec.Sizes[q.Slot]:
-			err = api.Refuse("disk %d of %s has %d MiB and cannot shrink, because the guest may have data beyond %d MiB", q.Slot, v.Name, v.Spec.Sizes[q.Slot]>>20, q.Bytes>>20)
+		case err != nil, !disk.IsReplicated():
+		case q.Bytes < disk.Size:
+			err = api.Refuse("disk %d of %s has %d MiB and cannot shrink, because the guest may have data beyond %d MiB", q.Slot, v.Name, disk.Size>>20, q.Bytes>>20)
 		default:
 			err = specs.CheckReplicatedSize(q.Bytes)
 		}
-		return client.HardwareChange{Kind: client.ChangeResize, Slot: q.Slot, Disk: disk, Bytes: q.Bytes}, err
+		return client.HardwareChange{Kind: client.ChangeResize, Slot: q.Slot, Disk: disk.Text(), Bytes: q.Bytes}, err
 	})
 }
 
 // Attach puts a disk into an empty drive.
-func (dr *Drives) Attach(ctx context.Context, name string, q client.AttachRequest) (client.VM, error) {
-	return dr.change(ctx, name, func(s *registry.Snapshot, v client.VM) (c client.HardwareChange, err error) {
+func (dr *Drives) Attach(ctx context.Context, name string, q client.AttachRequest) (registry.VM, error) {
+	return dr.change(ctx, name, func(s *registry.Snapshot, v registry.VM) (c client.HardwareChange, err error) {
 		c = client.HardwareChange{Kind: client.ChangeAttach, Disk: q.Disk}
-		if err := checkAttach(q); err != nil {
+		disk := volume.Parse(q.Disk)
+		if err := checkAttach(disk, q.Bytes); err != nil {
 			return c, err
 		}
 		if c.Slot, err = emptyDrive(v, q); err != nil {
 			return c, err
 		}
-		if vmspec.IsReplicated(q.Disk) {
+		if disk.IsReplicated() {
 			return planReplicated(s, v, c, q.Bytes)
 		}
-		c.Returned = stores.OwnedBy(ctx, s, v.Name, string(q.Disk))
-		if err := stores.Acquire(ctx, s, v.Name, q.Disk); err != nil {
+		c.Returned = stores.OwnedBy(ctx, s, v.Name, disk.Address())
+		if err := stores.Acquire(ctx, s, v.Name, disk); err != nil {
 			return c, err
 		}
-		c.Bytes, err = stores.SizeAt(ctx, string(q.Disk))
-		return c, err
+		if c.Bytes, err = disk.Volume().Measure(ctx); err != nil {
+			return c, api.Refuse("%w", err)
+		}
+		return c, nil
 	})
 }
 
-func checkAttach(q client.AttachRequest) error {
-	if err := vmspec.CheckSize(client.Spec{Disks: []client.Disk{q.Disk}}, client.Spec{}); err != nil {
+func checkAttach(disk volume.Disk, size uint64) error {
+	if err := vmspec.CheckSize(client.Spec{Disks: []client.Disk{disk.Text()}}, client.Spec{}); err != nil {
 		return api.Refuse("%w", err)
 	}
-	if q.Disk.Bus() != "" {
-		return api.Refuse("disk %s: an attached disk gets the bus of its drive: leave out bus=", q.Disk)
+	if disk.Options().Bus != "" {
+		return api.Refuse("disk %s: an attached disk gets the bus of its drive: leave out bus=", disk)
 	}
-	if vmspec.IsReplicated(q.Disk) {
-		if err := vmspec.CheckDisk(q.Disk); err != nil {
+	if address, _, _ := strings.Cut(disk.String(), ","); volume.Parse(address).IsReplicated() { // also if an option is unknown
+		if err := disk.CheckForCluster(); err != nil {
 			return api.Refuse("%w", err)
 		}
-	} else if err := specs.CheckPlace(q.Disk); err != nil {
+	} else if err := specs.CheckPlace(disk); err != nil {
 		return err
 	}
-	if q.Bytes != 0 && q.Disk.Address() != vmspec.Replicated {
-		return api.Refuse("disk %s already has a size: omit the size", q.Disk)
+	if size != 0 && !disk.IsNew() {
+		return api.Refuse("disk %s already has a size: omit the size", disk)
 	}
 	return nil
 }
 
 // emptyDrive returns the slot that a disk goes into.
-func emptyDrive(v client.VM, q client.AttachRequest) (int, error) {
-	slot := slices.IndexFunc(v.Spec.Disks, client.Disk.IsEmpty)
+func emptyDrive(v registry.VM, q client.AttachRequest) (int, error) {
+	slot := slices.IndexFunc(v.Spec.Disks, volume.Disk.IsEmpty)
 	if q.Slot != nil {
 		slot = *q.Slot
 	}
@@ -116,15 +120,15 @@ func emptyDrive(v client.VM, q client.AttachRequest) (int, error) {
 		return 0, err
 	case !old.IsEmpty():
 		return 0, api.Refuse("disk %d of %s is %s: detach that disk first, or choose an empty drive", slot, v.Name, old)
-	case slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return specs.PlaceOf(d) == specs.PlaceOf(q.Disk) }):
+	case slices.ContainsFunc(v.Spec.Disks, volume.Parse(q.Disk).Is):
 		return 0, api.Refuse("%s has the disk %s already", v.Name, q.Disk)
 	}
 	return slot, nil
 }
 
 // Detach takes a disk out of its drive.
-func (dr *Drives) Detach(ctx context.Context, name string, q client.DetachRequest) (client.VM, error) {
-	return dr.change(ctx, name, func(s *registry.Snapshot, v client.VM) (client.HardwareChange, error) {
+func (dr *Drives) Detach(ctx context.Context, name string, q client.DetachRequest) (registry.VM, error) {
+	return dr.change(ctx, name, func(s *registry.Snapshot, v registry.VM) (client.HardwareChange, error) {
 		disk, err := specs.DiskIn(v, q.Slot)
 		switch {
 		case err != nil:
@@ -136,22 +140,22 @@ func (dr *Drives) Detach(ctx context.Context, name string, q client.DetachReques
 		if err == nil {
 			err = api.Gate(ctx, dr.lossOfDetach(ctx, s, v, q.Slot)...)
 		}
-		return client.HardwareChange{Kind: client.ChangeDetach, Slot: q.Slot, Disk: disk}, err
+		return client.HardwareChange{Kind: client.ChangeDetach, Slot: q.Slot, Disk: disk.Text()}, err
 	})
 }
 
 // Prepare implements hardware.Prepare.
-func (fl *Filler) Prepare(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, primary string) error {
-	disk := c.Disk.Address()
+func (fl *Filler) Prepare(ctx context.Context, s *registry.Snapshot, v registry.VM, c client.HardwareChange, primary string) error {
+	disk := volume.Parse(c.Disk)
 	switch {
-	case c.Kind == client.ChangeAttach && site.IsReplicated(disk):
+	case c.Kind == client.ChangeAttach && disk.IsReplicated():
 		return fl.prepareReplicated(ctx, s, v, c, primary)
-	case c.Kind != client.ChangeResize, primary != "", site.IsReplicated(disk): // each copy grows when it is opened
+	case c.Kind != client.ChangeResize, primary != "", disk.IsReplicated(): // each copy grows when it is opened
 		return nil
-	case !nbd.IsURL(disk):
+	case !disk.InStore():
 		return api.Refuse("%s is not running: start it, because only its primary can find the new size of %s", v.Name, disk)
 	}
-	if err := nbd.Grow(ctx, disk, c.Bytes); err != nil {
+	if err := nbd.Grow(ctx, disk.Address(), c.Bytes); err != nil {
 		return api.Refuse("%w", err)
 	}
 	return nil

@@ -6,16 +6,16 @@ import (
 	"strings"
 	"testing"
 
-	"tandem/client"
+	"tandem/internal/host/volume"
 )
 
 // An attached disk becomes part of the VM's settings, so it has the same limit, whatever its kind.
 func TestAttachingALongDisk(t *testing.T) {
-	if err := checkAttach(client.AttachRequest{Disk: "replicated,flush=one"}); err != nil {
+	if err := checkAttach(volume.Parse("replicated,flush=one"), 0); err != nil {
 		t.Error(err)
 	}
 	for _, disk := range []string{"replicated" + strings.Repeat(",flush=one", 50_000), "nbd://store/" + strings.Repeat("x", 500_000)} {
-		if err := checkAttach(client.AttachRequest{Disk: client.Disk(disk)}); err == nil || !strings.Contains(err.Error(), "at most 4096") {
+		if err := checkAttach(volume.Parse(disk), 0); err == nil || !strings.Contains(err.Error(), "at most 4096") {
 			t.Errorf("%.20s: %.200v", disk, err)
 		}
 	}

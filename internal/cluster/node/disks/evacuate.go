@@ -29,13 +29,13 @@ type diskSet struct {
 }
 
 // idle returns the disks of a set and the hosts with current copies, or no disks if a replica may write to them.
-func (d diskSet) idle(s *registry.Snapshot, v client.VM) (disks, hosts []string) {
+func (d diskSet) idle(s *registry.Snapshot, v registry.VM) (disks, hosts []string) {
 	switch detached, isDetached := specs.DetachedDisk(v, d.Detached); {
 	case v.Deleted:
 	case isDetached:
 		disks, hosts = []string{detached.Disk}, observe.DetachedHosts(s, detached)
-	case d.Detached == "" && s.Filling(v) == nil && observe.HasEnded(s, v, d.From, ""):
-		disks, hosts = specs.ReplicatedDisks(v.Spec), observe.CurrentHosts(s, v)
+	case d.Detached == "" && s.Provisioning(v) == nil && observe.HasEnded(s, v, d.From, ""):
+		disks, hosts = v.Spec.ReplicatedDisks(), observe.CurrentHosts(s, v)
 	}
 	if !slices.Contains(hosts, d.From) {
 		return nil, nil
@@ -78,7 +78,7 @@ func (e *evacuator) scan(ctx context.Context) error {
 }
 
 // copyOut has one more host copy a set of disks, unless the hosts that stay already have as many copies as the VM needs.
-func (e *evacuator) copyOut(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, set diskSet) {
+func (e *evacuator) copyOut(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM, set diskSet) {
 	disks, hosts := set.idle(s, v)
 	key, want := v.Name+" "+set.Detached, 1
 	if v.FT {
@@ -108,13 +108,12 @@ func (e *evacuator) copyOut(ctx context.Context, c *etcd.Client, s *registry.Sna
 	e.failed[key] = failedCopy{time.Now(), why}
 }
 
-// bestForDisks sorts hosts like snapshots.BestForCopy, but prefers those that have the VM's labels. Next it prefers those that
+// bestForDisks sorts hosts like snapshots.BestForCopy, but prefers those that have what the VM needs. Next it prefers those that
 // have the VM's attached disks, because only there can a detached disk be attached again.
-func bestForDisks(s *registry.Snapshot, v client.VM, from string, peers []client.Node) []client.Node {
+func bestForDisks(s *registry.Snapshot, v registry.VM, from string, peers []client.Node) []client.Node {
 	current := observe.CurrentHosts(s, v)
 	cost := func(h client.Node) (sum int) {
-		has := append(observe.HostOf(h, s.Alive, observe.HostSeen{}).Labels, specs.ReplicatedLabel)
-		if slices.ContainsFunc(observe.DesiredOf(v).Labels, func(label string) bool { return !slices.Contains(has, label) }) {
+		if len(observe.Lacks(s, v, h)) > 0 {
 			sum += 2
 		}
 		if !slices.Contains(current, h.Name) {

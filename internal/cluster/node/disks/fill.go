@@ -23,11 +23,8 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/core/history"
-	"tandem/internal/host/nbd"
-	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
-	"tandem/internal/services/filedisk"
 )
 
 // To fill a VM's disks is to copy data into them from an image, another VM or a snapshot. The host that has the source does it,
@@ -71,8 +68,8 @@ func NewFiller(p Parts) *Filler {
 	return fl
 }
 
-// Filling is the request to a host to fill a VM's disks.
-type Filling struct {
+// Job is the request to a host to fill a VM's disks.
+type Job struct {
 	Slots    []int  `json:"slots"`              // the slots of the VM's disks that are filled
 	Image    string `json:"image,omitempty"`    // the image whose disk is the source
 	Of       string `json:"of,omitempty"`       // the VM whose disks in the same slots are the source, if there is no image
@@ -93,7 +90,7 @@ type Filling struct {
 }
 
 // New returns the disks that were created for a new VM. If they cannot be filled, they are deleted with the VM.
-func (f Filling) New(v client.VM) (disks []string) {
+func (f Job) New(v registry.VM) (disks []string) {
 	if !f.Empty || f.Made != nil {
 		return f.Made
 	}
@@ -103,7 +100,7 @@ func (f Filling) New(v client.VM) (disks []string) {
 	return disks
 }
 
-func (f Filling) String() string {
+func (f Job) String() string {
 	switch {
 	case f.Image != "":
 		return "the image " + f.Image
@@ -118,7 +115,7 @@ func (f Filling) String() string {
 }
 
 // Begin starts the task that has a host fill the disks of a VM. enter runs once the task is recorded, and may create that VM.
-func (fl *Filler) Begin(ctx context.Context, v client.VM, host string, f Filling, enter func(context.Context) error) error {
+func (fl *Filler) Begin(ctx context.Context, v registry.VM, host string, f Job, enter func(context.Context) error) error {
 	w := &Fill{filler: fl, VM: v, Job: f}
 	return w.begin(ctx, enter, func(ctx context.Context, r *tasks.Run) error { return w.Prepare(ctx, r, host) })
 }
@@ -126,14 +123,14 @@ func (fl *Filler) Begin(ctx context.Context, v client.VM, host string, f Filling
 // fillPlan is what the host that is to fill some disks has found out about their sources.
 type fillPlan struct {
 	Slots []int       `json:"slots"`
-	From  map[int]int `json:"from,omitempty"` // see Filling.from
+	From  map[int]int `json:"from,omitempty"` // see Job.from
 	Size  uint64      `json:"size"`           // the total size of the sources, in bytes
 	Need  uint64      `json:"need"`           // the space that the replicated disks take on that host, in bytes
 
 	Stores map[string]uint64 `json:"stores,omitempty"` // see registry.Need
 }
 
-func (fl *Filler) planAt(ctx context.Context, s *registry.Snapshot, host, vm string, f Filling) (p fillPlan, err error) {
+func (fl *Filler) planAt(ctx context.Context, s *registry.Snapshot, host, vm string, f Job) (p fillPlan, err error) {
 	if host == fl.records.Self() {
 		return fl.Plan(ctx, vm, f)
 	}
@@ -142,8 +139,8 @@ func (fl *Filler) planAt(ctx context.Context, s *registry.Snapshot, host, vm str
 	return p, err
 }
 
-// Plan checks that this host can do a filling, and measures its sources. It changes nothing but a damaged snapshot.
-func (fl *Filler) Plan(ctx context.Context, vm string, f Filling) (fillPlan, error) {
+// Plan checks that this host can do a job, and measures its sources. It changes nothing but a damaged snapshot.
+func (fl *Filler) Plan(ctx context.Context, vm string, f Job) (fillPlan, error) {
 	p, err := fl.plan(ctx, vm, f)
 	if !errors.Is(err, snapshot.ErrDamaged) {
 		return p, err
@@ -154,15 +151,15 @@ func (fl *Filler) Plan(ctx context.Context, vm string, f Filling) (fillPlan, err
 	return fl.plan(ctx, vm, f)
 }
 
-// repairSource makes sure that the snapshot of a filling is sound, if it has one.
-func (fl *Filler) repairSource(ctx context.Context, f Filling) error {
+// repairSource makes sure that the snapshot of a job is sound, if it has one.
+func (fl *Filler) repairSource(ctx context.Context, f Job) error {
 	if f.Snapshot == "" || f.patch != nil {
 		return nil
 	}
 	return fl.transfer.Repair(ctx, f.Of, f.Snapshot, f.Resume)
 }
 
-func (fl *Filler) plan(ctx context.Context, vm string, f Filling) (p fillPlan, err error) {
+func (fl *Filler) plan(ctx context.Context, vm string, f Job) (p fillPlan, err error) {
 	_, s, v, err := fl.records.LoadVM(ctx, vm)
 	f.pins = v.Spec.Pins
 	if err == nil && f.Of == vm && !f.Empty {
@@ -184,10 +181,10 @@ func (fl *Filler) plan(ctx context.Context, vm string, f Filling) (p fillPlan, e
 			return p, api.Refuse("disk %d: %w", slot, err)
 		}
 		p.Size += from.Size()
-		if disk, data := v.Spec.Disks[slot].Address(), snapshot.SpaceFor(from); site.IsReplicated(disk) {
+		if disk, data := v.Spec.Disks[slot], snapshot.SpaceFor(from); disk.IsReplicated() {
 			p.Need += data
-		} else if nbd.IsURL(disk) {
-			p.Stores[disk] = growth(ctx, disk, data)
+		} else if disk.InStore() {
+			p.Stores[disk.Address()] = growth(ctx, disk.Address(), data)
 		}
 		from.Close()
 	}
@@ -198,7 +195,7 @@ func (fl *Filler) plan(ctx context.Context, vm string, f Filling) (p fillPlan, e
 }
 
 // source opens what a disk is filled from.
-func (fl *Filler) source(ctx context.Context, s *registry.Snapshot, f Filling, slot int) (snapshot.Source, error) {
+func (fl *Filler) source(ctx context.Context, s *registry.Snapshot, f Job, slot int) (snapshot.Source, error) {
 	if f.Image != "" {
 		return fl.finder.ImageSource(ctx, s, f.Image, f.pins, slot)
 	}
@@ -219,19 +216,16 @@ func (fl *Filler) source(ctx context.Context, s *registry.Snapshot, f Filling, s
 	if err != nil {
 		return nil, err
 	}
-	if site.IsReplicated(disk.Address()) {
-		if !fl.storage.diskFiles(v.Name).Current(s.Claims[v.Name], specs.ReplicatedDisks(v.Spec)) {
+	if disk.IsReplicated() {
+		if !fl.storage.diskFiles(v.Name).Current(s.Claims[v.Name], v.Spec.ReplicatedDisks()) {
 			return nil, fmt.Errorf("the copy on %s is not current", fl.records.Self())
 		}
 		return fl.storage.openSource(v.Name, disk.Address())
 	}
-	if device, is := site.Device(disk.Address()); is {
-		return filedisk.OpenFile(device, filedisk.Options{ReadOnly: true, Direct: true, Shared: true})
-	}
-	return snapshot.Look(ctx, disk.Address())
+	return disk.Volume().Read(ctx)
 }
 
-func (fl *Filler) snapshotDisk(f Filling, slot int) (snapshot.Source, error) {
+func (fl *Filler) snapshotDisk(f Job, slot int) (snapshot.Source, error) {
 	if f.patch != nil {
 		return snapshot.OpenFile(f.patch.File(slot))
 	}
@@ -239,14 +233,14 @@ func (fl *Filler) snapshotDisk(f Filling, slot int) (snapshot.Source, error) {
 }
 
 // dataOn estimates the space that a copy of a VM's disk takes. It is 0 if that is unknown.
-func (fl *Filler) dataOn(ctx context.Context, s *registry.Snapshot, v client.VM, slot int) (bytes uint64) {
-	switch disk := v.Spec.Disks[slot].Address(); {
-	case site.IsReplicated(disk):
-		return s.Storage[s.Claims[v.Name].Node].VMs[v.Name].Used([]string{disk})
-	case !nbd.IsURL(disk):
+func (fl *Filler) dataOn(ctx context.Context, s *registry.Snapshot, v registry.VM, slot int) (bytes uint64) {
+	switch disk := v.Spec.Disks[slot]; {
+	case disk.IsReplicated():
+		return s.Storage[s.Claims[v.Name].Node].VMs[v.Name].Used([]string{disk.Address()})
+	case !disk.InStore():
 		return 0
 	}
-	from, err := fl.source(ctx, s, Filling{Of: v.Name}, slot)
+	from, err := fl.source(ctx, s, Job{Of: v.Name}, slot)
 	if err != nil {
 		return 0
 	}

@@ -19,8 +19,9 @@ import (
 	"tandem/internal/cluster/node/tasks/taskstest"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/host/site"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 )
 
 // bed is a Filler with the VM db, which is off, and whose replicated disk begins with "then".
@@ -48,21 +49,21 @@ func newBed(t *testing.T) *bed {
 			storage.PruneDisks(ctx, c, s)
 		}
 	})
-	b.Finish(client.TaskCreate, b.create("db", Filling{}))
+	b.Finish(client.TaskCreate, b.create("db", Job{}))
 	b.write("then")
 	return b
 }
 
-func (b *bed) create(name string, f Filling) func() error {
+func (b *bed) create(name string, f Job) func() error {
 	return func() error {
-		v := client.VM{Name: name, Made: time.Now().UTC(), Spec: client.Spec{Disks: []client.Disk{client.Disk(site.NewReplicated())}, Sizes: []uint64{1 << 20}}}
+		v := registry.VM{Name: name, Made: time.Now().UTC(), Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{client.Disk(volume.NewReplicated().Address())}, Sizes: []uint64{1 << 20}})}
 		f.Empty = true
 		c, s := b.Load()
 		return b.filler.Begin(b.Admin, v, "a", f, func(ctx context.Context) error { return c.CreateVM(ctx, s, v, registry.Secrets{}) })
 	}
 }
 
-func (b *bed) vm(name string) client.VM {
+func (b *bed) vm(name string) registry.VM {
 	_, s := b.Load()
 	v, _ := s.VM(name)
 	return v
@@ -76,7 +77,7 @@ func (b *bed) write(content string) {
 	b.Must(os.WriteFile(b.file("db"), []byte(content), 0o600), os.Truncate(b.file("db"), 1<<20))
 }
 
-func (b *bed) change(do func(*client.VM)) {
+func (b *bed) change(do func(*registry.VM)) {
 	_, err := b.Records.Change(b.Admin, "db", do)
 	b.Must(err)
 }
@@ -102,7 +103,7 @@ func TestRestoreTask(t *testing.T) {
 		_, err := b.filler.RestoreSnapshot(b.Admin, "db", taken.Name, client.RestoreSnapshotRequest{Stop: true})
 		return err
 	}
-	b.change(func(v *client.VM) { v.Power = true })
+	b.change(func(v *registry.VM) { v.Power = true })
 	b.CancelEverywhere(client.TaskRestore, restore, func() { b.holds("db", "now", true) })
 	b.holds("db", "then", true)
 	b.Finish(client.TaskRestore, restore)
@@ -110,12 +111,12 @@ func TestRestoreTask(t *testing.T) {
 
 	b.Refused(b.Run(client.TaskRestore, restore, func(_, point string) {
 		if point == "after-copy" {
-			b.change(func(v *client.VM) { v.Spec.DeletionProtection = true })
+			b.change(func(v *registry.VM) { v.Spec.DeletionProtection = true })
 		}
 	}).Err(), "deletion protection")
 	b.holds("db", "now", true)
 	b.Refused(restore(), "deletion protection")
-	b.change(func(v *client.VM) { v.Spec.DeletionProtection = false })
+	b.change(func(v *registry.VM) { v.Spec.DeletionProtection = false })
 
 	b.Refused(b.Run(client.TaskRestore, restore, func(_, point string) {
 		if point == "after-stop" {
@@ -130,7 +131,7 @@ func TestRestoreTask(t *testing.T) {
 // A cancelled clone is gone with its disk. The disk of a deleted VM is adopted once, however often that is interrupted.
 func TestNewVMTasks(t *testing.T) {
 	b := newBed(t)
-	b.CancelEverywhere(client.TaskClone, b.create("shop", Filling{Of: "db", Slots: []int{0}, Start: true}), func() {
+	b.CancelEverywhere(client.TaskClone, b.create("shop", Job{Of: "db", Slots: []int{0}, Start: true}), func() {
 		recordstest.Eventually(t, "the clone is gone", func() bool {
 			files, _ := b.Local.DiskDir("shop").List()
 			return len(files) == 0 && b.vm("shop").Name == ""
@@ -141,7 +142,7 @@ func TestNewVMTasks(t *testing.T) {
 	disk, file := b.vm("db").Spec.Disks[0].Address(), b.file("db")
 	c, s := b.Load()
 	b.Must(c.ForgetVM(b.Admin, s, "db"))
-	b.Finish(client.TaskCreate, b.create("heir", Filling{Adopt: map[int]string{0: disk}}))
+	b.Finish(client.TaskCreate, b.create("heir", Job{Adopt: map[int]string{0: disk}}))
 	b.holds("heir", "then", false)
 	if _, err := os.Stat(file); err == nil {
 		t.Error("the adopted disk has kept its old name")

@@ -11,7 +11,6 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/history"
 	"tandem/internal/core/world"
-	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/filedisk"
@@ -28,7 +27,7 @@ type Patch interface {
 	Complete(ctx context.Context, r *tasks.Run, ended Ended) ([]history.Extent, error)
 }
 
-// Ended describes a VM just before a filling has taken its epoch.
+// Ended describes a VM just before a job has taken its epoch.
 type Ended struct {
 	Records *registry.Snapshot
 	Claim   registry.Claim // zero if it is not known
@@ -38,11 +37,11 @@ type Ended struct {
 func (w *Fill) UsePatch(p Patch) { w.Job.patch = p }
 
 // OpenLive opens a VM's disk for reading while the guest may be writing to it. For a replicated disk it opens this host's copy.
-func (fl *Filler) OpenLive(ctx context.Context, s *registry.Snapshot, v client.VM, slot int) (snapshot.Source, error) {
-	if disk := v.Spec.Disks[slot].Address(); site.IsReplicated(disk) {
-		return snapshot.OpenFile(fl.local.DiskDir(v.Name).Resolve(disk))
+func (fl *Filler) OpenLive(ctx context.Context, s *registry.Snapshot, v registry.VM, slot int) (snapshot.Source, error) {
+	if disk := v.Spec.Disks[slot]; disk.IsReplicated() {
+		return snapshot.OpenFile(fl.local.DiskDir(v.Name).Resolve(disk.Address()))
 	}
-	return fl.source(ctx, s, Filling{Of: v.Name}, slot)
+	return fl.source(ctx, s, Job{Of: v.Name}, slot)
 }
 
 func (p *fillAttempt) catchUp(ctx context.Context) error {
@@ -73,8 +72,8 @@ func (p *fillAttempt) patchDisks(ctx context.Context, blocks []history.Extent, s
 			return snapshot.PourBlocks(ctx, to, woken, p.sources[slot], own, func(bytes uint64) { now.Done += bytes; p.run.Progress(now) })
 		}
 		var err error
-		if address := p.VM.Spec.Disks[slot].Address(); site.IsReplicated(address) {
-			err = p.filler.storage.changeCopy(p.VM.Name, address, pour)
+		if disk := p.VM.Spec.Disks[slot]; disk.IsReplicated() {
+			err = p.filler.storage.changeCopy(p.VM.Name, disk.Address(), pour)
 		} else {
 			err = pour(shared[slot], woken)
 		}

@@ -29,15 +29,15 @@ import (
 type Fill struct {
 	filler *Filler
 
-	VM    client.VM   `json:"vm"`
-	Job   Filling     `json:"job"`
-	From  map[int]int `json:"from,omitempty"` // see Filling.from
+	VM    registry.VM `json:"vm"`
+	Job   Job         `json:"job"`
+	From  map[int]int `json:"from,omitempty"` // see Job.from
 	Live  bool        `json:"live,omitempty"` // the source is a running VM, of which a temporary snapshot is taken
 	Taker taker       `json:"taker,omitzero"` // of the snapshot for that
 
-	// View is the record of the filling in etcd. While it shows work in progress, no daemon of any release starts the VM.
-	View   registry.Filling  `json:"view"`
-	Before *registry.Filling `json:"before,omitempty"` // the record that View has replaced, if any
+	// View is the record of the job in etcd. While it shows work in progress, no daemon of any release starts the VM.
+	View   registry.Provisioning  `json:"view"`
+	Before *registry.Provisioning `json:"before,omitempty"` // the record that View has replaced, if any
 
 	SourceEpoch uint64 `json:"source_epoch,omitempty"` // the epoch of the source VM, if that is cloned while it is off
 	Token       string `json:"token,omitempty"`        // the owner's name under which the task claims an epoch
@@ -77,7 +77,7 @@ func (w *Fill) begin(ctx context.Context, enter func(context.Context) error, pre
 	return err
 }
 
-// Prepare has a host check the sources, claims the space there, and publishes the filling.
+// Prepare has a host check the sources, claims the space there, and publishes the job.
 func (w *Fill) Prepare(ctx context.Context, r *tasks.Run, host string) error {
 	_, s, v, err := w.filler.records.LoadVM(ctx, w.VM.Name)
 	if err == nil && !w.Job.Empty {
@@ -96,9 +96,9 @@ func (w *Fill) Prepare(ctx context.Context, r *tasks.Run, host string) error {
 
 func (w *Fill) claim(ctx context.Context, r *tasks.Run, s *registry.Snapshot, size uint64, need registry.Need) error {
 	v, f := w.VM, w.Job
-	if before, had := s.Fillings[v.Name]; before.Task != r.ID {
-		w.View = registry.Filling{Task: r.ID, Made: v.Made, From: f.String(), Start: f.Start, Of: f.Of, Snapshot: f.Snapshot, New: f.New(v),
-			Intact: !f.Empty && s.Filling(v) == nil}
+	if before, had := s.Provisionings[v.Name]; before.Task != r.ID {
+		w.View = registry.Provisioning{Task: r.ID, Made: v.Made, From: f.String(), Of: f.Of, Snapshot: f.Snapshot, New: f.New(v),
+			Intact: !f.Empty && s.Provisioning(v) == nil}
 		if had {
 			w.Before = &before
 		}
@@ -111,24 +111,24 @@ func (w *Fill) claim(ctx context.Context, r *tasks.Run, s *registry.Snapshot, si
 	return w.publish(ctx)
 }
 
-// publish writes View to etcd, unless the VM or the task is gone, or another filling has begun.
+// publish writes View to etcd, unless the VM or the task is gone, or another job has begun.
 func (w *Fill) publish(ctx context.Context) error {
-	w.View.Node, w.View.Boot, w.View.Ended = w.filler.records.Self(), w.filler.local.Boot, time.Now().Unix()
-	return w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+	w.View.Node, w.View.Ended = w.filler.records.Self(), time.Now().Unix()
+	return w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
 		_, runs := s.Task(w.View.Task)
-		f := s.Filling(v)
+		f := s.Provisioning(v)
 		anotherRuns := f != nil && f.Over == "" && f.Task != w.View.Task
 		if !runs || anotherRuns && !w.Job.Empty {
 			return records.ErrForgotten
 		}
-		return c.SaveFilling(ctx, s, v.Name, &w.View)
+		return c.SaveSide(ctx, s, v, &w.View)
 	})
 }
 
 // withVM is like Records.Retry, but fails with records.ErrForgotten once the VM has been deleted.
-func (w *Fill) withVM(ctx context.Context, do func(*etcd.Client, *registry.Snapshot, client.VM) error) error {
+func (w *Fill) withVM(ctx context.Context, do func(*etcd.Client, *registry.Snapshot, registry.VM) error) error {
 	return w.filler.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
-		if v, exists := s.VM(w.VM.Name); exists && !v.Deleted && v.Made.Equal(w.VM.Made) {
+		if v, exists := s.VM(w.VM.Name); exists && !v.Deleted && v.Is(w.VM) {
 			return do(c, s, v)
 		}
 		return records.ErrForgotten
@@ -155,14 +155,15 @@ func (w *Fill) stage(ctx context.Context, r *tasks.Run) error {
 	if err := w.filler.repairSource(ctx, w.Job); err != nil {
 		return err
 	}
+	w.View.Done = 0
 	return w.attempt((*fillAttempt).stageDisks)(ctx, r)
 }
 
 // stopVM powers off a VM that is to be restored, unless it has changed since the plan.
 func (w *Fill) stopVM(ctx context.Context, r *tasks.Run) error {
-	return w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+	return w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
 		switch protected := observe.CheckDeletable(v); {
-		case !slices.Equal(v.Spec.Disks, w.VM.Spec.Disks):
+		case !slices.Equal(v.Spec.Text().Disks, w.VM.Spec.Text().Disks):
 			return api.Refuse("a disk of %s was moved or replaced meanwhile: try again", v.Name)
 		case protected != nil && w.View.Intact:
 			return protected
@@ -185,11 +186,11 @@ func (w *Fill) finish(ctx context.Context, r *tasks.Run) error {
 		return err
 	}
 	w.filler.storage.awaitReport(ctx, w.VM.Name)
-	var left *registry.Filling
+	var left *registry.Provisioning
 	if w.Job.Resume {
 		w.View.Whole, w.View.Resume, left = true, w.Job.Snapshot, &w.View
 	}
-	err := w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+	err := w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
 		if v.GenerationID != w.GenerationID { // The ID must change before the VM can start.
 			v.GenerationID = w.GenerationID
 			return cmp.Or(c.SaveVM(ctx, s, v), etcd.ErrChanged) // Retry calls this function again with the new record.
@@ -210,19 +211,19 @@ func (w *Fill) finish(ctx context.Context, r *tasks.Run) error {
 }
 
 // withdraw replaces View in etcd by left, which may be nil, and records an event. It does nothing the second time.
-func (w *Fill) withdraw(ctx context.Context, c *etcd.Client, s *registry.Snapshot, left *registry.Filling, event string) error {
+func (w *Fill) withdraw(ctx context.Context, c *etcd.Client, s *registry.Snapshot, left *registry.Provisioning, event string) error {
 	vm := w.VM.Name
-	if f := s.Fillings[vm]; f.Task != w.View.Task || f.Whole || f.Over != "" {
+	if f := s.Provisionings[vm]; f.Task != w.View.Task || f.Whole || f.Over != "" {
 		return nil
 	}
-	err := c.SaveFilling(ctx, s, vm, left)
+	err := c.SaveSide(ctx, s, w.VM, left)
 	if err == nil {
 		w.filler.records.Event(ctx, c, vm, "disks", s.Claims[vm].Epoch, "%s", event)
 	}
 	return err
 }
 
-func powerOn(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+func powerOn(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
 	v.Revision++
 	v.Power, v.Asked = true, v.Revision
 	return c.SaveVM(ctx, s, v)

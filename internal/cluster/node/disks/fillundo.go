@@ -16,7 +16,7 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // Undo implements tasks.Work. A new VM is removed with its disks. A VM that was being restored keeps its old disks if they are intact.
@@ -25,7 +25,7 @@ func (w *Fill) Undo(ctx context.Context, r *tasks.Run) (err error) {
 	case w.VM.Name == "":
 		return nil
 	case w.Filled: // The task's host was lost after it had written all data.
-		err = w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, _ client.VM) error {
+		err = w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, _ registry.VM) error {
 			return w.withdraw(ctx, c, s, nil, "the disks were filled from "+w.View.From)
 		})
 	case w.Job.Empty:
@@ -46,13 +46,13 @@ func (w *Fill) Undo(ctx context.Context, r *tasks.Run) (err error) {
 func (w *Fill) undoRestore(ctx context.Context, r *tasks.Run) error {
 	t, failed := r.Task(), w.View
 	w.filler.storage.awaitReport(ctx, w.VM.Name)
-	err := w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+	err := w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
 		failed.Over, failed.Whole, failed.Epoch, failed.Ended = t.Error, failed.Intact, 0, max(time.Now().Unix(), v.Told)
 		left := &failed
 		if t.Outcome == client.TaskCancelled {
 			left = w.Before
 		}
-		if err := w.withdraw(ctx, c, s, left, observe.FillingState(&failed)); err != nil {
+		if err := w.withdraw(ctx, c, s, left, observe.ProvisioningState(&failed)); err != nil {
 			return err
 		}
 		if v.Power || !failed.Intact || !failed.Stopped {
@@ -61,23 +61,23 @@ func (w *Fill) undoRestore(ctx context.Context, r *tasks.Run) error {
 		return powerOn(ctx, c, s, v)
 	})
 	if err == nil {
-		r.Explain(w.VM.Name + ": " + observe.FillingState(&failed))
+		r.Explain(w.VM.Name + ": " + observe.ProvisioningState(&failed))
 	}
 	return err
 }
 
 // UndoCreation deletes a new VM whose disks could not be filled, and those disks. An event gives the reason.
-func (fl *Filler) UndoCreation(ctx context.Context, v client.VM, disks []string, why error) error {
+func (fl *Filler) UndoCreation(ctx context.Context, v registry.VM, disks []string, why error) error {
 	return fl.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		now, exists := s.VM(v.Name)
 		text := fmt.Sprintf("the VM was not created, because its disks could not be filled: %v", why)
-		other := func(o client.VM) bool { return o.Name != v.Name || !o.Made.Equal(v.Made) }
+		other := func(o registry.VM) bool { return !o.Is(v) }
 		var replicated []string
 		for _, disk := range disks {
-			if _, given := stores.UsedBy(ctx, s, "", client.Disk(disk), other); given {
+			if _, given := stores.UsedBy(ctx, s, "", volume.Parse(disk), other); given {
 				continue // it holds another VM's data by now
 			}
-			if site.IsReplicated(disk) {
+			if volume.Parse(disk).IsReplicated() {
 				replicated = append(replicated, disk)
 			} else if err := stores.RemoveDisk(ctx, disk); err != nil {
 				text += fmt.Sprintf("; %v: 'tandem store delete %s' removes it", err, disk)

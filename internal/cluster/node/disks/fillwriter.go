@@ -21,11 +21,9 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/core/history"
 	"tandem/internal/core/world"
 	"tandem/internal/host/control"
-	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
@@ -34,7 +32,7 @@ import (
 // This file writes the data of a create, clone or restore. No replica may write to the disks meanwhile, and no VM may start from
 // disks that are half written. These rules ensure that:
 //
-//  1. The filling is recorded in etcd before anything is written (Fill.View). No daemon starts a VM while that record shows work in progress.
+//  1. The job is recorded in etcd before anything is written (Fill.View). No daemon starts a VM while that record shows work in progress.
 //  2. The task waits until the VM has stopped, and then claims its next epoch as a replica would. A replica that is still alive
 //     somewhere loses its next claim. Opening the shared disks in the new epoch fences that replica, and the claim
 //     makes the other hosts' copies of replicated disks stale.
@@ -49,7 +47,7 @@ const stopTimeout = time.Minute
 
 // takeEpoch waits until no copy of a VM runs, and claims its next epoch, so that no older copy can continue. staysCurrent reports
 // whether this host's copies of the replicated disks are to be current in the new epoch.
-func (fl *Filler) takeEpoch(ctx context.Context, v client.VM, token string, staysCurrent func(*registry.Snapshot) (bool, error)) (s *registry.Snapshot, err error) {
+func (fl *Filler) takeEpoch(ctx context.Context, v registry.VM, token string, staysCurrent func(*registry.Snapshot) (bool, error)) (s *registry.Snapshot, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, stopTimeout, fmt.Errorf("could not get exclusive use of the VM's disks within %v", stopTimeout))
 	defer cancel()
 	var last error
@@ -63,7 +61,7 @@ func (fl *Filler) takeEpoch(ctx context.Context, v client.VM, token string, stay
 	return nil, fmt.Errorf("%w: %w", context.Cause(ctx), last)
 }
 
-func (fl *Filler) tryEpoch(ctx context.Context, v client.VM, token string, staysCurrent func(*registry.Snapshot) (bool, error)) (*registry.Snapshot, error) {
+func (fl *Filler) tryEpoch(ctx context.Context, v registry.VM, token string, staysCurrent func(*registry.Snapshot) (bool, error)) (*registry.Snapshot, error) {
 	c, s, err := fl.records.Load(ctx)
 	if err != nil {
 		return nil, err
@@ -104,22 +102,22 @@ func (a clusterArbiter) ID() string { return a.id }
 // fillAttempt is one attempt at a phase that copies data.
 type fillAttempt struct {
 	*Fill
-	run      *tasks.Run
-	sources  map[int]snapshot.Source // by the VM's slot
-	reported time.Time
-	ended    Ended
+	run     *tasks.Run
+	sources map[int]snapshot.Source // by the VM's slot
+	ended   Ended
 }
 
 // attempt returns the function of a phase, which opens all sources and then calls do.
 func (w *Fill) attempt(do func(*fillAttempt, context.Context, *registry.Snapshot) error) func(context.Context, *tasks.Run) error {
 	return func(ctx context.Context, r *tasks.Run) error {
 		_, s, err := w.filler.records.Load(ctx)
+		w.View.Copies = true
 		err = cmp.Or(err, w.publish(ctx))
 		if err != nil {
 			return err
 		}
 		w.Job.pins, w.Job.from = w.VM.Spec.Pins, w.From
-		p := &fillAttempt{Fill: w, run: r, sources: map[int]snapshot.Source{}, reported: time.Now()}
+		p := &fillAttempt{Fill: w, run: r, sources: map[int]snapshot.Source{}}
 		for _, slot := range w.Job.Slots {
 			from, err := w.filler.source(ctx, s, w.Job, slot)
 			if err != nil {
@@ -134,32 +132,24 @@ func (w *Fill) attempt(do func(*fillAttempt, context.Context, *registry.Snapshot
 
 // staged returns the path of the new file of a replicated disk, or "" for a shared disk.
 func (p *fillAttempt) staged(slot int) string {
-	if !site.IsReplicated(p.VM.Spec.Disks[slot].Address()) {
+	if !p.VM.Spec.Disks[slot].IsReplicated() {
 		return ""
 	}
 	return filepath.Join(p.run.Dir(local.DisksDir), strconv.Itoa(slot))
 }
 
-// meter returns a function that adds written bytes to the progress. The replicated disks are counted first, and then the shared disks.
-func (p *fillAttempt) meter(ctx context.Context, replicated bool) func(bytes uint64) {
-	var now client.Progress
+// meter returns a function that adds written bytes to the progress of the replicated disks, or of the shared ones.
+func (p *fillAttempt) meter(replicated bool) (count func(bytes uint64), total uint64) {
 	for slot, from := range p.sources {
 		if replicated == (p.staged(slot) != "") {
-			now.Total += from.Size()
+			total += from.Size()
 		}
 	}
-	p.View.Done = 0
-	if !replicated {
-		p.View.Done = p.View.Size - now.Total
-	}
+	now := client.Progress{Total: total}
 	return func(bytes uint64) {
-		now.Done, p.View.Done = now.Done+bytes, p.View.Done+bytes
+		now.Done += bytes
 		p.run.Progress(now)
-		if time.Since(p.reported) > local.LoadEvery {
-			_ = p.publish(ctx) // the next phase finds out if the VM is gone
-			p.reported = time.Now()
-		}
-	}
+	}, total
 }
 
 // stageDisks writes the new files of the replicated disks.
@@ -178,9 +168,9 @@ func (p *fillAttempt) stageDisks(ctx context.Context, s *registry.Snapshot) (err
 	if err = cmp.Or(local.CheckDriveMounted(p.filler.local.State), err); err != nil {
 		return err
 	}
-	count := p.meter(ctx, true)
+	count, total := p.meter(true)
 	for _, slot := range slots {
-		err := p.filler.storage.fillFile(p.staged(slot), p.VM.Spec.Sizes[slot], func(to world.Disk, woken <-chan struct{}) error {
+		err := p.filler.storage.fillFile(p.staged(slot), p.VM.Spec.Disks[slot].Size, func(to world.Disk, woken <-chan struct{}) error {
 			return snapshot.Pour(ctx, to, woken, p.sources[slot], true, count)
 		})
 		if err != nil {
@@ -188,7 +178,8 @@ func (p *fillAttempt) stageDisks(ctx context.Context, s *registry.Snapshot) (err
 		}
 	}
 	p.run.Release()
-	return atomicfile.SyncDir(dir)
+	p.View.Done, p.View.Copies = total, false
+	return cmp.Or(atomicfile.SyncDir(dir), p.publish(ctx))
 }
 
 // writeDisks gives the VM its new data, in an epoch of its own.
@@ -256,7 +247,7 @@ func (p *fillAttempt) takeDisks(ctx context.Context, s *registry.Snapshot) (clai
 	s, err = p.filler.takeEpoch(ctx, v, token, func(s *registry.Snapshot) (bool, error) {
 		p.ended = Ended{s, s.Claims[v.Name]}
 		current, err := p.filler.canFillHere(s, v, p.Job)
-		if err == nil && !current && len(specs.ReplicatedDisks(v.Spec)) > 0 { // The new epoch makes the other hosts' copies stale.
+		if err == nil && !current && len(v.Spec.ReplicatedDisks()) > 0 { // The new epoch makes the other hosts' copies stale.
 			err = p.giveUpOldData(ctx)
 		}
 		return current, err
@@ -269,7 +260,7 @@ func (p *fillAttempt) takeDisks(ctx context.Context, s *registry.Snapshot) (clai
 	woken, wake := wakeChannel()
 	slots := make([]site.Slot, len(v.Spec.Disks))
 	for _, slot := range p.Job.Slots {
-		if !site.IsReplicated(v.Spec.Disks[slot].Address()) {
+		if !v.Spec.Disks[slot].IsReplicated() {
 			slots[slot].Disk = v.Spec.Disks[slot].Address()
 		}
 	}
@@ -281,10 +272,10 @@ func (p *fillAttempt) takeDisks(ctx context.Context, s *registry.Snapshot) (clai
 // again in all stores.
 func (p *fillAttempt) reserve(ctx context.Context, s *registry.Snapshot, disks []world.Disk, woken <-chan struct{}) (err error) {
 	for _, slot := range p.Job.Slots {
-		if !p.View.Intact || !nbd.IsURL(p.VM.Spec.Disks[slot].Address()) {
+		if !p.View.Intact || !p.VM.Spec.Disks[slot].InStore() {
 			continue
 		}
-		old, failed := p.filler.source(ctx, s, Filling{Of: p.VM.Name}, slot)
+		old, failed := p.filler.source(ctx, s, Job{Of: p.VM.Name}, slot)
 		if failed != nil {
 			return fmt.Errorf("disk %d: %w", slot, failed)
 		}
@@ -301,7 +292,7 @@ func (p *fillAttempt) reserve(ctx context.Context, s *registry.Snapshot, disks [
 	return nil
 }
 
-// giveUpOldData records that the old data is about to be lost, so the VM must not start until a filling succeeds.
+// giveUpOldData records that the old data is about to be lost, so the VM must not start until a job succeeds.
 func (p *fillAttempt) giveUpOldData(ctx context.Context) error {
 	if !p.View.Intact {
 		return nil
@@ -315,7 +306,7 @@ func (p *fillAttempt) overwrite(ctx context.Context, disks []world.Disk, woken <
 	if err := p.giveUpOldData(ctx); err != nil {
 		return err
 	}
-	count := p.meter(ctx, false)
+	count, _ := p.meter(false)
 	for _, slot := range p.Job.Slots {
 		var err error
 		if path := p.staged(slot); path != "" {

@@ -13,14 +13,12 @@ import (
 	"slices"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 )
 
 // After a fork (registry.Fork), a VM continues from data that may not be its newest. This file keeps the newer data from being lost.
@@ -55,7 +53,7 @@ const (
 	setAside
 )
 
-func nextForkStep(s *registry.Snapshot, v client.VM, host string, runs bool) forkStep {
+func nextForkStep(s *registry.Snapshot, v registry.VM, host string, runs bool) forkStep {
 	forks := s.UncheckedForks(v, host)
 	if len(forks) == 0 && !s.IsForeign(v, host) {
 		return waitForNow
@@ -82,7 +80,7 @@ func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.S
 		if sg.restoreFork(ctx, c, s, v) {
 			continue
 		}
-		if s.IsProvenCurrent(v, self) && !sg.table.HasReplica(v.Name) && s.Filling(v) == nil {
+		if s.IsProvenCurrent(v, self) && !sg.table.HasReplica(v.Name) && s.Provisioning(v) == nil {
 			sg.trust(ctx, c, v.Name)
 			continue
 		}
@@ -143,11 +141,11 @@ func (sg *Storage) trust(ctx context.Context, c *etcd.Client, vm string) {
 }
 
 // setAside renames the copies of a VM's disks. It changes the mark last, so that the work is repeated after a crash.
-func (sg *Storage) setAside(v client.VM, files registry.DiskFiles, renamed chan<- string) error {
+func (sg *Storage) setAside(v registry.VM, files registry.DiskFiles, renamed chan<- string) error {
 	dir := sg.local.DiskDir(v.Name)
 	for address, file := range files.Disks {
 		// A disk that the records don't list may have been attached in the history that was lost. It stays as it is, like a detached disk.
-		if file.SetAside != "" || !slices.Contains(specs.ReplicatedDisks(v.Spec), address) {
+		if file.SetAside != "" || !slices.Contains(v.Spec.ReplicatedDisks(), address) {
 			continue
 		}
 		aside, err := dir.SetAside(address)

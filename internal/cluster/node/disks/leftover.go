@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/tasks"
@@ -93,7 +92,7 @@ func (sg *Storage) linkLeftover(old, vm, address string) error {
 }
 
 // dropLeftovers removes the old names of the disks that a VM has adopted. If that fails, they stay as unused disks.
-func (sg *Storage) dropLeftovers(ctx context.Context, v client.VM, f Filling) {
+func (sg *Storage) dropLeftovers(ctx context.Context, v registry.VM, f Job) {
 	if len(f.Adopt) == 0 {
 		return
 	}
@@ -101,7 +100,7 @@ func (sg *Storage) dropLeftovers(ctx context.Context, v client.VM, f Filling) {
 	if err != nil {
 		return
 	}
-	if now, exists := s.VM(v.Name); !exists || now.Deleted || !now.Made.Equal(v.Made) || s.Filling(now) != nil {
+	if now, exists := s.VM(v.Name); !exists || now.Deleted || !now.Is(v) || s.Provisioning(now) != nil {
 		return
 	}
 	for _, old := range f.Adopt {

@@ -13,13 +13,13 @@ import (
 	"tandem/internal/cluster/node/diskuse"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // These functions say what a change of a disk would destroy, for api.Gate. What can't be found out counts as a loss.
 
 // lossOfDetach names the unwritten data of a guest that may be using the disk.
-func (dr *Drives) lossOfDetach(ctx context.Context, s *registry.Snapshot, v client.VM, slot int) []string {
+func (dr *Drives) lossOfDetach(ctx context.Context, s *registry.Snapshot, v registry.VM, slot int) []string {
 	if api.IsConfirmed(ctx) || !observe.IsThere(observe.InstanceOf(s, v).Primary) {
 		return nil
 	}
@@ -34,11 +34,11 @@ func (dr *Drives) lossOfDetach(ctx context.Context, s *registry.Snapshot, v clie
 }
 
 // lossOfOverwrite names the data on the target of a move.
-func lossOfOverwrite(ctx context.Context, target string) []string {
-	if api.IsConfirmed(ctx) || site.IsReplicated(target) {
+func lossOfOverwrite(ctx context.Context, target volume.Disk) []string {
+	if api.IsConfirmed(ctx) || target.IsReplicated() {
 		return nil
 	}
-	if why := diskuse.WhyNotEmpty(ctx, target); why != "" {
+	if why := diskuse.WhyNotEmpty(ctx, target.Address()); why != "" {
 		return []string{fmt.Sprintf("%s %s, which would be overwritten", target, why)}
 	}
 	return nil

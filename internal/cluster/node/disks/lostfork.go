@@ -12,14 +12,12 @@ import (
 	"slices"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/fork/splitbrain"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 )
 
 // A server's state directory may be restored from a backup that was made before a fork, and no other machine may have seen that
@@ -75,7 +73,7 @@ func (sg *Storage) lostFork(s *registry.Snapshot, vm string) *forkOnDisk {
 	found, _ := sg.recalled.Load(vm)
 	m, _ := found.(*forkOnDisk)
 	v, _ := s.VM(vm)
-	if m == nil || len(specs.ReplicatedDisks(v.Spec)) == 0 || s.HasFork(v, m.fork) {
+	if m == nil || len(v.Spec.ReplicatedDisks()) == 0 || s.HasFork(v, m.fork) {
 		return nil
 	}
 	h := keyring.HistoryOf(s)
@@ -104,7 +102,7 @@ func (sg *Storage) MarkForeign() error {
 func (sg *Storage) IsAhead(vm string) bool { return sg.lostFork(sg.records.Last(), vm) != nil }
 
 // restoreFork makes this host's disks the VM's current ones again. It reports whether CheckForks has to wait for that.
-func (sg *Storage) restoreFork(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) (waits bool) {
+func (sg *Storage) restoreFork(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM) (waits bool) {
 	m, self := sg.lostFork(s, v.Name), sg.records.Self()
 	if m == nil {
 		sg.recalled.Delete(v.Name)

@@ -18,9 +18,8 @@ import (
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // The primary copies a disk that is moved. When both disks are complete and the backup knows that, the daemon on the primary's
@@ -36,26 +35,28 @@ type diskMoving struct {
 	To   string `json:"to"`
 }
 
+func (w *diskMoving) target() volume.Disk { return volume.Parse(w.To) }
+
 // Move begins to move a disk of a running VM.
 func (dr *Drives) Move(ctx context.Context, name string, q client.DiskMoveRequest) (struct{}, error) {
 	_, s, v, err := dr.records.LoadVM(ctx, name)
 	if err == nil {
-		err = cmp.Or(observe.NotFilling(s, v), checkDiskMove(v, q))
+		err = cmp.Or(observe.CheckNotProvisioning(s, v), checkDiskMove(v, q))
 	}
 	if err != nil {
 		return struct{}{}, err
 	}
 	w := &diskMoving{dr, name, q.Slot, string(q.Disk)}
-	if q.Disk == vmspec.Replicated {
-		w.To = site.NewReplicated()
+	if w.target().IsNew() {
+		w.To = volume.NewReplicated().Address()
 	}
 	if tasks.Repeats(ctx, s, client.TaskDiskMove, w) {
 		return struct{}{}, api.Gate(ctx)
 	}
-	if err := stores.CheckUnused(ctx, s, name, client.Disk(w.To)); err != nil {
+	if err := stores.CheckUnused(ctx, s, name, w.target()); err != nil {
 		return struct{}{}, err
 	}
-	if err := api.Gate(ctx, lossOfOverwrite(ctx, client.Disk(w.To).Address())...); err != nil {
+	if err := api.Gate(ctx, lossOfOverwrite(ctx, w.target())...); err != nil {
 		return struct{}{}, err
 	}
 	_, err = dr.filler.tasks.Begin(ctx, tasks.Request{Kind: client.TaskDiskMove, VM: name, Made: v.Made, Locks: registry.Locks{Changes: name}, Work: w,
@@ -68,12 +69,13 @@ func (dr *Drives) CancelMove(ctx context.Context, name string) (struct{}, error)
 	return struct{}{}, dr.filler.tasks.CancelOf(ctx, name, client.TaskDiskMove)
 }
 
-func checkDiskMove(v client.VM, q client.DiskMoveRequest) error {
-	converts := q.Disk == vmspec.Replicated
-	if err := specs.CheckPlace(q.Disk); err != nil && !converts {
+func checkDiskMove(v registry.VM, q client.DiskMoveRequest) error {
+	to := volume.Parse(q.Disk)
+	converts := to.IsNew() && to.String() == to.Address()
+	if err := specs.CheckPlace(to); err != nil && !converts {
 		return err
 	}
-	same := slices.IndexFunc(v.Spec.Disks, func(d client.Disk) bool { return specs.PlaceOf(d) == specs.PlaceOf(q.Disk) })
+	same := slices.IndexFunc(v.Spec.Disks, to.Is)
 	switch old, err := specs.DiskIn(v, q.Slot); {
 	case err != nil:
 		return err
@@ -81,9 +83,9 @@ func checkDiskMove(v client.VM, q client.DiskMoveRequest) error {
 		return api.Refuse("drive %d of %s is empty", q.Slot, v.Name)
 	case !v.Power:
 		return api.Refuse("%s is off: start it first, or copy it to other disks with tandem clone --disk", v.Name)
-	case converts && site.IsReplicated(old.Address()):
+	case converts && old.IsReplicated():
 		return api.Refuse("disk %d of %s is replicated already: to move a copy to another host, use tandem migrate or tandem ft migrate-backup", q.Slot, v.Name)
-	case converts && vmspec.SharesDisk(old):
+	case converts && old.HasManyWriters():
 		return api.Refuse("disk %d of %s is shared with other VMs, which could not reach a replicated disk: leave it in its store", q.Slot, v.Name)
 	case !converts && same >= 0:
 		return api.Refuse("%s is disk %d of %s already", q.Disk, same, v.Name)
@@ -96,15 +98,15 @@ func (w *diskMoving) accept(ctx context.Context, r *tasks.Run) error {
 	if err != nil {
 		return err
 	}
-	if site.IsReplicated(w.To) {
+	if w.target().IsReplicated() {
 		err = w.makeTarget(ctx, r, s, p.Peer.Name)
 	} else {
-		err = stores.Acquire(ctx, s, w.VM, client.Disk(w.To))
+		err = stores.Acquire(ctx, s, w.VM, w.target())
 		if err == nil {
 			err = w.claimInStore(ctx, r, s)
 		}
 		if err == nil {
-			err = w.drives.relay.LendCertificates(ctx, s, w.VM, client.Disk(w.To))
+			err = w.drives.relay.LendCertificates(ctx, s, w.VM, w.target())
 		}
 	}
 	if err == nil {
@@ -119,12 +121,11 @@ func (w *diskMoving) accept(ctx context.Context, r *tasks.Run) error {
 
 func (w *diskMoving) claimInStore(ctx context.Context, r *tasks.Run, s *registry.Snapshot) error {
 	v, _ := s.VM(w.VM)
-	_, err := specs.DiskIn(v, w.Slot)
-	if err == nil {
-		_, err = stores.SizeAt(ctx, w.To)
-	}
-	if err != nil {
+	if _, err := specs.DiskIn(v, w.Slot); err != nil {
 		return err
+	}
+	if _, err := w.target().Volume().Measure(ctx); err != nil {
+		return api.Refuse("%w", err)
 	}
 	return r.Reserve(ctx, registry.Need{Stores: map[string]uint64{w.To: growth(ctx, w.To, w.drives.filler.dataOn(ctx, s, v, w.Slot))}})
 }
@@ -141,11 +142,11 @@ func (w *diskMoving) makeTarget(ctx context.Context, r *tasks.Run, s *registry.S
 	if err := r.Reserve(ctx, registry.Need{Host: host, Disks: max(w.drives.filler.dataOn(ctx, s, v, w.Slot), 1)}); err != nil {
 		return err
 	}
-	return w.drives.filler.DiskJobAt(ctx, s, host, v.Name, DiskJob{Create: w.To, Bytes: v.Spec.Sizes[w.Slot]})
+	return w.drives.filler.DiskJobAt(ctx, s, host, v.Name, DiskJob{Create: w.To, Bytes: v.Spec.Disks[w.Slot].Size})
 }
 
 func (w *diskMoving) dropTarget(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
-	if !site.IsReplicated(w.To) {
+	if !w.target().IsReplicated() {
 		return nil
 	}
 	return Discard(ctx, c, s, w.To)
@@ -172,7 +173,7 @@ func (w *diskMoving) poll(ctx context.Context) (m client.DiskMove, moved bool, e
 	default:
 		err = errMoving
 	}
-	return m, disk.Address() == client.Disk(w.To).Address(), err
+	return m, disk.Address() == w.target().Address(), err
 }
 
 var errMoving = errors.New("the move of the disk has not ended yet")

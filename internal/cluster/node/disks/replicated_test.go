@@ -54,7 +54,7 @@ func TestAttachNamesHolders(t *testing.T) {
 	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b"}}, Alive: map[string]registry.Alive{"b": {}}, Storage: map[string]registry.Storage{"a": {VMs: files}}}
 	detached := client.DetachedDisk{Disk: recordstest.Disk, Hosts: []string{"a", "b"}}
 	for _, want := range []string{"is on a: start db", "no host of the cluster has"} {
-		if _, err := new(Filler).attachHost(s, client.VM{Name: "db"}, "", detached); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := new(Filler).attachHost(s, registry.VM{Name: "db"}, "", detached); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
 		clear(s.Storage)

@@ -11,13 +11,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/core/world"
-	"tandem/internal/host/site"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/filedisk"
 )
@@ -100,20 +97,20 @@ func wakeChannel() (<-chan struct{}, func()) {
 	}
 }
 
-// keptReplicated lists the replicated disks of a VM that a filling leaves as they are.
-func (f Filling) keptReplicated(v client.VM) (disks []string) {
+// keptReplicated lists the replicated disks of a VM that a job leaves as they are.
+func (f Job) keptReplicated(v registry.VM) (disks []string) {
 	for slot, disk := range v.Spec.Disks {
-		if site.IsReplicated(disk.Address()) && !f.Empty && !slices.Contains(f.Slots, slot) {
+		if disk.IsReplicated() && !f.Empty && !slices.Contains(f.Slots, slot) {
 			disks = append(disks, disk.Address())
 		}
 	}
 	return disks
 }
 
-// canFillHere reports whether this host's copies of a VM's disks are current, and refuses a filling
+// canFillHere reports whether this host's copies of a VM's disks are current, and refuses a job
 // that would leave a stale copy among the current ones.
-func (fl *Filler) canFillHere(s *registry.Snapshot, v client.VM, f Filling) (current bool, err error) {
-	disks := specs.ReplicatedDisks(v.Spec)
+func (fl *Filler) canFillHere(s *registry.Snapshot, v registry.VM, f Job) (current bool, err error) {
+	disks := v.Spec.ReplicatedDisks()
 	current = len(disks) > 0 && fl.storage.diskFiles(v.Name).Current(s.Claims[v.Name], disks)
 	if f.patch != nil && len(disks) > 0 && !current {
 		return false, api.Refuse("the copy of the disks on %s has become stale meanwhile: try again", fl.records.Self())
@@ -125,8 +122,8 @@ func (fl *Filler) canFillHere(s *registry.Snapshot, v client.VM, f Filling) (cur
 }
 
 // finishReplicated links the adopted disks, creates the new disks that stay empty, and marks this host's copies as current.
-func (fl *Filler) finishReplicated(v client.VM, f Filling, cl registry.Claim) error {
-	if len(specs.ReplicatedDisks(v.Spec)) == 0 {
+func (fl *Filler) finishReplicated(v registry.VM, f Job, cl registry.Claim) error {
+	if len(v.Spec.ReplicatedDisks()) == 0 {
 		return nil
 	}
 	for slot, disk := range v.Spec.Disks {
@@ -134,8 +131,8 @@ func (fl *Filler) finishReplicated(v client.VM, f Filling, cl registry.Claim) er
 			if err := fl.storage.linkLeftover(old, v.Name, disk.Address()); err != nil {
 				return fmt.Errorf("disk %d: %w", slot, err)
 			}
-		} else if site.IsReplicated(disk.Address()) && f.Empty && !slices.Contains(f.Slots, slot) {
-			if err := fl.storage.writeReplicated(v.Name, disk.Address(), v.Spec.Sizes[slot]); err != nil {
+		} else if disk.IsReplicated() && f.Empty && !slices.Contains(f.Slots, slot) {
+			if err := fl.storage.writeReplicated(v.Name, disk.Address(), v.Spec.Disks[slot].Size); err != nil {
 				return fmt.Errorf("disk %d: %w", slot, err)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // List lists the copies of all replicated disks, including those that no VM uses.
@@ -45,13 +46,13 @@ func useOf(s *registry.Snapshot, f client.ReplicatedFile) (state string, slot *i
 		return "deleting", nil
 	}
 	v, _ := s.VM(f.VM)
-	if i := slices.IndexFunc(v.Spec.Disks, func(d client.Disk) bool { return d.Address() == f.Disk }); i >= 0 {
+	if i := slices.IndexFunc(v.Spec.Disks, func(d volume.Disk) bool { return d.Address() == f.Disk }); i >= 0 {
 		copies := observe.DiskCopies(s, v)
 		return copies[slices.IndexFunc(copies, func(c client.DiskCopy) bool { return c.Host == f.Host })].State, &i
 	}
 	file := s.Storage[f.Host].VMs[f.VM].Disks[f.Disk]
 	switch d, detached := specs.DetachedDisk(v, f.Disk); {
-	case file.Open, slices.ContainsFunc(v.AllDisks(), func(d client.Disk) bool { return d.Address() == f.Disk }):
+	case file.Open, slices.ContainsFunc(v.AllDisks(), func(d volume.Disk) bool { return d.Address() == f.Disk }):
 		return "in use", nil
 	case file.SetAside != "":
 		return client.DiskSetAside, nil

@@ -19,7 +19,7 @@ import (
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // DiskJob is work on replicated disks that a particular host must do. The steps run in the order of the fields.
@@ -55,9 +55,9 @@ func (fl *Filler) diskJobHere(ctx context.Context, vm string, job DiskJob) error
 	}
 	// The disk of a pending attachment may exist already: on this host from before a restart, or on another host from before a failover.
 	pending, _ := v.PendingChange()
-	again := pending.New && pending.Disk.Address() == job.Create
+	again := pending.New && volume.Parse(pending.Disk).Address() == job.Create
 	if _, here := fl.storage.diskFiles(vm).Disks[job.Create]; job.Create != "" && !(again && here) {
-		if !site.IsReplicated(job.Create) || !again && len(observe.HoldersOf(s, job.Create)) > 0 {
+		if _, valid := volume.ReplicatedAt(job.Create); !valid || !again && len(observe.HoldersOf(s, job.Create)) > 0 {
 			return api.Refuse("%q is not the address for a new disk", job.Create)
 		}
 		if err := specs.CheckReplicatedSize(job.Bytes); err != nil {
@@ -117,13 +117,13 @@ func (dr *Drives) StartStale(ctx context.Context, name string, q client.StaleSta
 		return client.StaleStart{}, err
 	}
 	dr.records.RecordRequest(ctx, c, v.Name, s.Claims[v.Name].Epoch, "start from a stale copy: %s", loss)
-	_, err = dr.records.Change(ctx, v.Name, func(v *client.VM) { v.Power, v.Asked, v.GenerationID = true, v.Revision, uuid.New().String() })
+	_, err = dr.records.Change(ctx, v.Name, func(v *registry.VM) { v.Power, v.Asked, v.GenerationID = true, v.Revision, uuid.New().String() })
 	return client.StaleStart{Loss: loss}, err
 }
 
 // staleStartable returns the reason why a VM can't be started from a host's stale copies, or nil.
-func staleStartable(s *registry.Snapshot, v client.VM, host string) error {
-	disks := specs.ReplicatedDisks(v.Spec)
+func staleStartable(s *registry.Snapshot, v registry.VM, host string) error {
+	disks := v.Spec.ReplicatedDisks()
 	_, known := s.Node(host)
 	_, up := s.Alive[host]
 	current, in := observe.UpHosts(s, observe.CurrentHosts(s, v)), observe.InstanceOf(s, v)
@@ -150,7 +150,7 @@ func staleStartable(s *registry.Snapshot, v client.VM, host string) error {
 }
 
 // lossOf tells an operator what a start from a host's stale copies loses.
-func lossOf(s *registry.Snapshot, v client.VM, host string) string {
+func lossOf(s *registry.Snapshot, v registry.VM, host string) string {
 	files := s.Storage[host].VMs[v.Name]
 	written := observe.WrittenAt(files.Written)
 	text := "The copy on " + host + " was last written at " + written + ": everything that " + v.Name + " wrote after that is lost"

@@ -11,7 +11,9 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 )
 
 // A restore writes each disk of a snapshot to the disk that it was taken of, and to no other unless it is told to.
@@ -24,7 +26,7 @@ func TestRestoreFindsItsDisks(t *testing.T) {
 	for name, c := range map[string]struct {
 		disks        []string
 		changes      []change
-		job          Filling
+		job          Job
 		later, noDef bool // the VM was created after the snapshot; the snapshot has no definition
 		want         string
 	}{
@@ -33,9 +35,9 @@ func TestRestoreFindsItsDisks(t *testing.T) {
 		"replaced by an older daemon": {disks: []string{root, other, empty}, want: "a different disk"},
 		"replaced, no definition":     {disks: []string{root, other, empty}, changes: []change{detach, attach}, noDef: true, want: "a different disk"},
 		"replaced at one address":     {disks: []string{root, data, empty}, changes: []change{detach, {Slot: 1, New: data}}, want: "a different disk"},
-		"replaced, keep":              {disks: []string{root, other, empty}, job: Filling{OtherDisks: client.KeepOtherDisks}, want: "map[0:0]"},
-		"replaced, keep and resume":   {disks: []string{root, other, empty}, job: Filling{OtherDisks: client.KeepOtherDisks, Resume: true}, want: "leave out --resume"},
-		"replaced, overwrite":         {disks: []string{root, other, empty}, job: Filling{OtherDisks: client.OverwriteOtherDisks}, want: "map[0:0 1:1]"},
+		"replaced, keep":              {disks: []string{root, other, empty}, job: Job{OtherDisks: client.KeepOtherDisks}, want: "map[0:0]"},
+		"replaced, keep and resume":   {disks: []string{root, other, empty}, job: Job{OtherDisks: client.KeepOtherDisks, Resume: true}, want: "leave out --resume"},
+		"replaced, overwrite":         {disks: []string{root, other, empty}, job: Job{OtherDisks: client.OverwriteOtherDisks}, want: "map[0:0 1:1]"},
 		"detached":                    {disks: []string{root, empty, empty}, changes: []change{detach}, want: "is now empty"},
 		"in another drive":            {disks: []string{root, other, data}, changes: []change{detach, attach, {Slot: 2, New: data, Returned: true}}, want: "map[0:0 2:1]"},
 		"attached again with TLS":     {disks: []string{root, withTLS, empty}, changes: []change{detach, {Slot: 1, New: withTLS, Returned: true}}, want: "map[0:0 1:1]"},
@@ -45,7 +47,7 @@ func TestRestoreFindsItsDisks(t *testing.T) {
 		"imported":                    {disks: []string{recordstest.Disk, other, empty}, later: true, want: "map[0:0 1:1]"},
 		"imported, then replaced":     {disks: []string{recordstest.Disk, other, empty}, changes: []change{{Slot: 1, Old: "nbd://s/x"}, attach}, later: true, want: "a different disk"},
 	} {
-		v := client.VM{Name: "db", Made: taken.Add(-time.Hour), Spec: client.Spec{Disks: registry.Disks(c.disks)}}
+		v := registry.VM{Name: "db", Made: taken.Add(-time.Hour), Spec: vmspec.Spec{Disks: volume.ParseAll(c.disks)}}
 		if c.later {
 			v.Made = taken.Add(time.Second)
 		}
@@ -59,7 +61,7 @@ func TestRestoreFindsItsDisks(t *testing.T) {
 		}
 		f := c.job
 		f.Slots, f.Snapshot = []int{0, 1, 2}, snapshot.Name(uint64(taken.UnixMilli()))
-		err := f.matchDisks(v, map[int]uint64{0: 512, 1: 512}, registry.Disks(had))
+		err := f.matchDisks(v, map[int]uint64{0: 512, 1: 512}, volume.ParseAll(had))
 		if err == nil && fmt.Sprint(f.from) != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, %v; want %s", name, f.from, err, c.want)
 		}

@@ -16,13 +16,13 @@ import (
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 )
 
 // RestoreSnapshot fills a VM's disks from a snapshot, on a host that has the snapshot. The VM then boots as after a power cut,
 // or resumes on that host from the snapshot's memory.
-func (fl *Filler) RestoreSnapshot(ctx context.Context, vm, name string, q client.RestoreSnapshotRequest) (client.VM, error) {
+func (fl *Filler) RestoreSnapshot(ctx context.Context, vm, name string, q client.RestoreSnapshotRequest) (registry.VM, error) {
 	w := fl.NewFill()
 	if q.Stop {
 		ctx = api.Confirm(ctx)
@@ -39,14 +39,14 @@ func (fl *Filler) RestoreSnapshot(ctx context.Context, vm, name string, q client
 
 // CheckRestorable refuses a VM whose disks must not be replaced. It ignores other tasks that fill the disks, because their
 // locks exclude a restore.
-func CheckRestorable(s *registry.Snapshot, v client.VM) error {
-	f, shared := s.Filling(v), slices.IndexFunc(v.Spec.Disks, vmspec.SharesDisk)
+func CheckRestorable(s *registry.Snapshot, v registry.VM) error {
+	shared := slices.IndexFunc(v.Spec.Disks, volume.Disk.HasManyWriters)
 	switch change, pending := v.PendingChange(); {
 	case v.Deleted:
 		return api.Refuse("%s is being deleted", v.Name)
 	case pending:
 		return api.Refuse("a change of %s is pending (%v): try again when tandem status no longer shows it", v.Name, change)
-	case s.Template(v), f != nil && f.Over == "" && f.Task == "":
+	case s.Template(v):
 		return observe.CheckStartable(s, v)
 	case shared >= 0:
 		return api.Refuse("disk %d of %s is shared with other VMs, which would lose their data on it: detach it first", shared, v.Name)
@@ -86,11 +86,11 @@ func (w *Fill) PlanRestore(ctx context.Context, vm, name string, q client.Restor
 	if runs && !q.Stop {
 		return "", api.Failf(http.StatusConflict, "%s is running: stop it first, or give stop to have it stopped", v.Name)
 	}
-	w.VM, w.Job = v, Filling{Of: v.Name, Snapshot: name, Start: runs || q.Start || q.Resume, Resume: q.Resume, OtherDisks: q.OtherDisks, patch: w.Job.patch}
+	w.VM, w.Job = v, Job{Of: v.Name, Snapshot: name, Start: runs || q.Start || q.Resume, Resume: q.Resume, OtherDisks: q.OtherDisks, patch: w.Job.patch}
 	for i, disk := range v.Spec.Disks {
 		_, _, attached := diskAt(v, i, snapshot.Time(name))
 		allowed := attached || q.OtherDisks == client.OverwriteOtherDisks
-		if !disk.IsEmpty() && allowed && !stores.ReadOnlyDisk(ctx, disk.Address()) {
+		if !disk.IsEmpty() && allowed && !stores.ReadOnlyDisk(ctx, disk) {
 			w.Job.Slots = append(w.Job.Slots, i)
 		}
 	}
@@ -112,7 +112,7 @@ func resumable(path string) error {
 
 // restoreHost chooses the host that restores a snapshot. For a VM with replicated disks it prefers a host with current copies,
 // because the disks that the snapshot lacks must be current too. That host fetches the snapshot first if necessary.
-func (fl *Filler) restoreHost(ctx context.Context, s *registry.Snapshot, v client.VM, at client.SnapshotInfo) string {
+func (fl *Filler) restoreHost(ctx context.Context, s *registry.Snapshot, v registry.VM, at client.SnapshotInfo) string {
 	current := observe.CurrentHosts(s, v)
 	if i := slices.IndexFunc(current, func(host string) bool { return slices.Contains(at.Hosts, host) }); i >= 0 {
 		return current[i]

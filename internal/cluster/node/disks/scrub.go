@@ -88,7 +88,7 @@ func (sg *Storage) items(s *registry.Snapshot) (list []item, err error) {
 		}
 	}
 	for _, v := range s.VMs {
-		for _, disk := range specs.StoreDisks(v.Spec) {
+		for _, disk := range v.Spec.StoreDisks() {
 			list = append(list, item{client.StoreData, v.Name, disk})
 		}
 	}
@@ -104,7 +104,7 @@ func (sg *Storage) isInUse(s *registry.Snapshot, it item) bool {
 	v, exists := s.VM(it.VM)
 	_, detached := specs.DetachedDisk(v, it.Name)
 	file := s.Storage[sg.records.Self()].VMs[it.VM].Disks[it.Name]
-	return file.Open || exists && s.Filling(v) != nil || sg.table.HasReplica(it.VM) && !detached && file.SetAside == ""
+	return file.Open || exists && s.Provisioning(v) != nil || sg.table.HasReplica(it.VM) && !detached && file.SetAside == ""
 }
 
 // followPrimary takes over the verdict on a disk from the verifications by its VM's primary, which may be nil.

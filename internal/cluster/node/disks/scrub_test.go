@@ -68,7 +68,7 @@ func TestDamageIsRemembered(t *testing.T) {
 
 // A snapshot whose backup is lost is taken again, unless that backup's host can't say whether it has finished.
 func TestLostSnapshotIsRepeated(t *testing.T) {
-	v, by := client.VM{Name: "db", Power: true}, taker{"b", "token", 4}
+	v, by := registry.VM{Name: "db", Power: true}, taker{"b", "token", 4}
 	for name, c := range map[string]struct {
 		epoch         uint64
 		silent        []client.Node

@@ -22,7 +22,7 @@ import (
 	"tandem/internal/cluster/specs"
 	"tandem/internal/core/world"
 	"tandem/internal/host"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/filedisk"
 )
 
@@ -98,7 +98,7 @@ func currentPeers(s *registry.Snapshot, it item, self string) []client.Node {
 		case isDetached:
 			return !slices.Contains(detached.Hosts, h.Name)
 		}
-		return slices.Contains(specs.ReplicatedDisks(v.Spec), it.Name) && !slices.Contains(observe.CurrentHosts(s, v), h.Name)
+		return slices.Contains(v.Spec.ReplicatedDisks(), it.Name) && !slices.Contains(observe.CurrentHosts(s, v), h.Name)
 	})
 }
 
@@ -192,7 +192,7 @@ func (sg *Storage) fetchPiece(ctx context.Context, peer client.Node, it item, s 
 func (sg *Storage) ServeDiskPiece(w http.ResponseWriter, r *http.Request) {
 	vm, disk := r.PathValue("name"), r.URL.Query().Get("disk")
 	off, err := strconv.ParseUint(r.URL.Query().Get("offset"), 10, 62)
-	if err != nil || !etcd.ValidName(vm) || !site.IsReplicated(disk) {
+	if _, valid := volume.ReplicatedAt(disk); err != nil || !etcd.ValidName(vm) || !valid {
 		api.Tell(w, api.Refuse("this is not a piece of a replicated disk"))
 		return
 	}

@@ -6,17 +6,14 @@ import (
 	"context"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/nbd"
 	"tandem/internal/host/snapshot"
 )
 
 // CloneRunning is like Begin, for the clone of a running VM. It takes a temporary snapshot, so that all disks are from one moment.
 // The snapshot's mark keeps hosts from copying the snapshot, and has them remove it when the clone has succeeded or failed.
-func (fl *Filler) CloneRunning(ctx context.Context, v, old client.VM, f Filling, enter func(context.Context) error) error {
+func (fl *Filler) CloneRunning(ctx context.Context, v, old registry.VM, f Job, enter func(context.Context) error) error {
 	number := uint64(time.Now().UnixMilli())
 	f.Snapshot, f.Drop = snapshot.Name(number), true
 	w := &Fill{filler: fl, VM: v, Job: f, Live: true}
@@ -28,11 +25,11 @@ func (fl *Filler) CloneRunning(ctx context.Context, v, old client.VM, f Filling,
 		need, size := fl.snapshotNeed(ctx, s, old), uint64(0)
 		need.Stores = map[string]uint64{}
 		for _, slot := range f.Slots {
-			size += v.Spec.Sizes[slot]
-			if vmspec.IsReplicated(v.Spec.Disks[slot]) {
+			size += v.Spec.Disks[slot].Size
+			if v.Spec.Disks[slot].IsReplicated() {
 				need.Disks += fl.dataOn(ctx, s, old, slot)
-			} else if disk := v.Spec.Disks[slot].Address(); nbd.IsURL(disk) {
-				need.Stores[disk] = fl.dataOn(ctx, s, old, slot)
+			} else if disk := v.Spec.Disks[slot]; disk.InStore() {
+				need.Stores[disk.Address()] = fl.dataOn(ctx, s, old, slot)
 			}
 		}
 		if err := w.claim(ctx, r, s, size, need); err != nil {

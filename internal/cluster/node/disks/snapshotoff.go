@@ -7,7 +7,6 @@ import (
 	"context"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/node/tasks"
@@ -33,11 +32,11 @@ func (fl *Filler) snapshotOff(ctx context.Context, r *tasks.Run, vm string, numb
 	return fl.keepDisks(ctx, s, v, number, epoch)
 }
 
-func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v client.VM, number, epoch uint64) error {
+func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v registry.VM, number, epoch uint64) error {
 	var slots []event.DeviceID
-	disks := Filling{Of: v.Name}
+	disks := Job{Of: v.Name}
 	for i, disk := range v.Spec.Disks {
-		if !disk.IsEmpty() && !stores.ReadOnlyDisk(ctx, disk.Address()) {
+		if !disk.IsEmpty() && !stores.ReadOnlyDisk(ctx, disk) {
 			slots, disks.Slots = append(slots, event.DeviceID(i)), append(disks.Slots, i)
 		}
 	}

@@ -23,7 +23,7 @@ type taker struct {
 	Epoch uint64 `json:"epoch"` // a primary claims the next one when it has lost a backup, and so does a backup that takes over
 }
 
-func takerOf(s *registry.Snapshot, v client.VM) taker {
+func takerOf(s *registry.Snapshot, v registry.VM) taker {
 	in := observe.InstanceOf(s, v)
 	host := in.Primary.Host
 	if in.Backup.State == cluster.Protected {
@@ -38,7 +38,7 @@ func (t taker) isLost(s *registry.Snapshot, vm string) bool {
 }
 
 // orderSnapshot asks a VM's primary for a snapshot, and notes who takes it.
-func (fl *Filler) orderSnapshot(ctx context.Context, s *registry.Snapshot, v client.VM, number uint64, by *taker) error {
+func (fl *Filler) orderSnapshot(ctx context.Context, s *registry.Snapshot, v registry.VM, number uint64, by *taker) error {
 	_, _, err := fl.relay.Send(ctx, v.Name, control.TakeSnapshot{Number: number})
 	if err == nil {
 		*by = takerOf(s, v)
@@ -61,7 +61,7 @@ func (fl *Filler) awaitSnapshot(ctx context.Context, r *tasks.Run, vm, name stri
 
 // mustRepeat decides about a snapshot that no host reports. It is taken again only if the lost copy's host says that it does not
 // have it, because two different snapshots must never have one name.
-func (t taker) mustRepeat(s *registry.Snapshot, v client.VM, silent []client.Node) (bool, error) {
+func (t taker) mustRepeat(s *registry.Snapshot, v registry.VM, silent []client.Node) (bool, error) {
 	switch {
 	case !t.isLost(s, v.Name):
 		return false, nil

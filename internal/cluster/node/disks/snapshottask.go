@@ -67,8 +67,8 @@ func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 		}
 		return err
 	}
-	if f := s.Filling(v); f != nil {
-		return api.Refuse("%s: %s", v.Name, observe.FillingState(f))
+	if f := s.Provisioning(v); f != nil {
+		return api.Refuse("%s: %s", v.Name, observe.ProvisioningState(f))
 	}
 	if need.Host, err = fl.records.DiskHost(s, v); err != nil {
 		return err
@@ -83,7 +83,7 @@ func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 const memoryCompression = 4
 
 // snapshotNeed estimates the space for a snapshot, on the host of the copy that will take it.
-func (fl *Filler) snapshotNeed(ctx context.Context, s *registry.Snapshot, v client.VM) registry.Need {
+func (fl *Filler) snapshotNeed(ctx context.Context, s *registry.Snapshot, v registry.VM) registry.Need {
 	in, need := observe.InstanceOf(s, v), registry.Need{Host: fl.records.Self()}
 	if in.Primary.State == cluster.Running {
 		need.Host, need.Snapshots = in.Primary.Host, uint64(in.Size.Memory)/memoryCompression
@@ -92,7 +92,7 @@ func (fl *Filler) snapshotNeed(ctx context.Context, s *registry.Snapshot, v clie
 		need.Host = in.Backup.Host
 	}
 	for slot, disk := range v.Spec.Disks {
-		if !disk.IsEmpty() && !stores.ReadOnlyDisk(ctx, disk.Address()) {
+		if !disk.IsEmpty() && !stores.ReadOnlyDisk(ctx, disk) {
 			need.Snapshots += fl.dataOn(ctx, s, v, slot)
 		}
 	}

@@ -9,10 +9,9 @@ import (
 	"tandem/internal/base/steady"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/history"
-	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 )
 
 // No lock or epoch of ours keeps other programs from writing to an image's files or to a block device, or other VMs from writing to a
@@ -21,7 +20,7 @@ import (
 // sourceVersions has a text for each such source, by slot. The text changes with the content.
 type sourceVersions map[int]string
 
-func (fl *Filler) versionsOf(ctx context.Context, s *registry.Snapshot, f Filling) (sourceVersions, error) {
+func (fl *Filler) versionsOf(ctx context.Context, s *registry.Snapshot, f Job) (sourceVersions, error) {
 	versions := sourceVersions{}
 	for _, slot := range f.Slots {
 		version, err := fl.versionOf(ctx, s, f, slot)
@@ -34,15 +33,14 @@ func (fl *Filler) versionsOf(ctx context.Context, s *registry.Snapshot, f Fillin
 	return versions, nil
 }
 
-func (fl *Filler) versionOf(ctx context.Context, s *registry.Snapshot, f Filling, slot int) (string, error) {
+func (fl *Filler) versionOf(ctx context.Context, s *registry.Snapshot, f Job, slot int) (string, error) {
 	if f.Image != "" {
 		return fl.finder.ImageVersion(ctx, s, f.Image, f.pins, slot)
 	}
 	v, _ := s.VM(f.Of)
-	if f.Snapshot != "" || slot >= len(v.Spec.Disks) {
-		return "", nil
-	}
-	if _, isDevice := site.Device(v.Spec.Disks[slot].Address()); !isDevice && !vmspec.SharesDisk(v.Spec.Disks[slot]) {
+	disk := v.Spec.Disk(slot)
+	isGuarded := !volume.IsShared(disk.Volume()) || disk.InStore() && !disk.HasManyWriters()
+	if f.Snapshot != "" || isGuarded {
 		return "", nil
 	}
 	from, err := fl.source(ctx, s, f, slot)
@@ -64,7 +62,7 @@ func (fl *Filler) versionOf(ctx context.Context, s *registry.Snapshot, f Filling
 }
 
 // checkVersions refuses a copy that may be torn.
-func (fl *Filler) checkVersions(ctx context.Context, s *registry.Snapshot, f Filling, before sourceVersions) error {
+func (fl *Filler) checkVersions(ctx context.Context, s *registry.Snapshot, f Job, before sourceVersions) error {
 	for slot, was := range before {
 		if now, err := fl.versionOf(ctx, s, f, slot); err != nil {
 			return fmt.Errorf("disk %d: %w", slot, err)

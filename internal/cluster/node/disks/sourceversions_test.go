@@ -14,7 +14,9 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/store"
 )
@@ -30,9 +32,11 @@ func TestSharedDiskChangesDuringClone(t *testing.T) {
 	defer func() { stop(); <-ended }()
 	shared := "nbd://" + ln.Addr().String() + "/shared"
 	b.Must(nbd.Make(ctx, shared, 1<<20))
-	b.change(func(v *client.VM) { v.Spec.Disks = []client.Disk{client.Disk(shared + ",writers=many")} })
+	b.change(func(v *registry.VM) {
+		v.Spec.Disks = volume.ParseAll([]client.Disk{client.Disk(shared + ",writers=many")})
+	})
 
-	clone := Filling{Of: "db", Slots: []int{0}}
+	clone := Job{Of: "db", Slots: []int{0}}
 	b.Finish(client.TaskClone, b.create("whole", clone))
 	b.Refused(b.Run(client.TaskClone, b.create("torn", clone), func(_, point string) {
 		if point == "after-copy" {
@@ -53,7 +57,7 @@ func TestImageChangesDuringCreate(t *testing.T) {
 	write("kernel", nil)
 	write("disk.raw", make([]byte, 1<<20))
 
-	from := Filling{Image: dir, Slots: []int{0}}
+	from := Job{Image: dir, Slots: []int{0}}
 	b.Finish(client.TaskCreate, b.create("whole", from))
 	b.Refused(b.Run(client.TaskCreate, b.create("torn", from), func(_, point string) {
 		if point == "after-copy" {

@@ -321,7 +321,7 @@ func (sg *Storage) whyUnneeded(s *registry.Snapshot, vm, disk string) string {
 
 // isSurplus reports whether a host has a stale copy of a protected VM's disks, while the hosts that are up have current copies for
 // the primary and all its backups.
-func isSurplus(s *registry.Snapshot, v client.VM, host string) bool {
+func isSurplus(s *registry.Snapshot, v registry.VM, host string) bool {
 	current := observe.CurrentHosts(s, v)
 	enoughOthers := len(observe.UpHosts(s, current)) > max(v.Spec.Backups, 1)
 	return v.FT && enoughOthers && !slices.Contains(current, host) && !s.MayBeNewer(v, host)
@@ -329,11 +329,11 @@ func isSurplus(s *registry.Snapshot, v client.VM, host string) bool {
 
 // leftByMove reports whether a host's incomplete copy is left over from an abandoned migration of a VM without FT, which still
 // runs on its old host.
-func leftByMove(s *registry.Snapshot, v client.VM, host string) bool {
+func leftByMove(s *registry.Snapshot, v registry.VM, host string) bool {
 	abandoned := v.Move != nil && v.Move.To == host && v.Move.Over != ""
 	runs := s.Copies[v.Name][s.Claims[v.Name].Node].Alive && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) > 0
 	worthless := s.Storage[host].VMs[v.Name].Incomplete && !s.MayBeNewer(v, host)
-	return abandoned && runs && !v.FT && s.Filling(v) == nil && worthless
+	return abandoned && runs && !v.FT && s.Provisioning(v) == nil && worthless
 }
 
 // Discard has all hosts delete their copies of some replicated disks, once no VM uses them.
@@ -348,7 +348,7 @@ func Discard(ctx context.Context, c *etcd.Client, s *registry.Snapshot, disks ..
 
 // WithdrawDiscards ends the requests to delete disks that a VM keeps. An older daemon leaves such
 // a request behind when it gives the disk back to the VM.
-func WithdrawDiscards(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+func WithdrawDiscards(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
 	for disk := range s.Discards {
 		if !v.Keeps(disk) {
 			continue

@@ -22,7 +22,6 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/core/world/checksum"
 	"tandem/internal/host/control"
 )
@@ -47,7 +46,7 @@ func NewVerifier(lh *local.Host, rc *records.Records, table *processes.Table, rl
 	return vf
 }
 
-func checkVerifiable(s *registry.Snapshot, v client.VM, rate uint64) error {
+func checkVerifiable(s *registry.Snapshot, v registry.VM, rate uint64) error {
 	switch {
 	case observe.VerificationOf(s, v) == nil:
 		return api.Refuse("%s has no disk with checksums: only replicated disks and those on a tandem store have them", v.Name)
@@ -80,7 +79,7 @@ func (vf *Verifier) Start(ctx context.Context, name string, q client.VerifyReque
 		asked.Text += ", and use the copy on " + q.Use + " where in doubt"
 	}
 	runs := observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary)
-	w := &verifying{Before: before.Newest, Rate: o.Rate, IdleOnly: !runs || len(specs.ReplicatedDisks(v.Spec)) == 0}
+	w := &verifying{Before: before.Newest, Rate: o.Rate, IdleOnly: !runs || len(v.Spec.ReplicatedDisks()) == 0}
 	if w.IdleOnly && q.Use != "" {
 		return nil, api.Refuse("--use chooses between the copies of replicated disks, and %s is using none", v.Name)
 	}
@@ -110,9 +109,9 @@ func (vf *Verifier) SetSchedule(ctx context.Context, name string, q client.Verif
 	if every != 0 && (every < snapshots.LeastEvery || every > snapshots.MostEvery) {
 		return nil, api.Refuse("a verification every %v: choose %v to %d days, or 0 for never", every, snapshots.LeastEvery, snapshots.MostEvery/(24*time.Hour))
 	}
-	next := s.Verification(v)
+	next := s.Verifications[v.Name]
 	next.Every, next.Never, next.Rate, next.Next = q.Every, every == 0, cmp.Or(q.Rate, next.Rate), time.Now().UTC().Add(every)
-	if err := c.SaveVerification(ctx, s, v.Name, &next); err != nil {
+	if err := c.SaveSide(ctx, s, v, &next); err != nil {
 		return nil, err
 	}
 	if every == 0 {
@@ -133,17 +132,17 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 	for _, v := range s.VMs {
 		p, runs := vf.table.ReplicaOf(v.Name)
 		plan := observe.VerificationOf(s, v)
-		if len(specs.ReplicatedDisks(v.Spec)) == 0 || !runs || p.Token != s.Claims[v.Name].Owner {
+		if len(v.Spec.ReplicatedDisks()) == 0 || !runs || p.Token != s.Claims[v.Name].Owner {
 			continue
 		}
 		_, waits := tasks.InTheWay(s, registry.Locks{Reads: v.Name})
 		settled := p.Status.State == control.Protected || p.Status.State == control.Solo && !v.FT
 		ready := !busy && !waits && settled
 		next, due := nextVerification(hastened(s, v, now.UTC()), plan, runOf(s, p), ready, now.UTC())
-		if reflect.DeepEqual(next, s.Verification(v)) {
+		if reflect.DeepEqual(next, s.Verifications[v.Name]) {
 			continue
 		}
-		if err := c.SaveVerification(ctx, s, v.Name, &next); err != nil || !due {
+		if err := c.SaveSide(ctx, s, v, &next); err != nil || !due {
 			failed = errors.Join(failed, err)
 			continue
 		}
@@ -160,11 +159,11 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 }
 
 // hastened returns a VM's record. The next verification is due at once if a host has found damage in a disk before the VM began to use it.
-func hastened(s *registry.Snapshot, v client.VM, now time.Time) registry.Verification {
-	r := s.Verification(v)
+func hastened(s *registry.Snapshot, v registry.VM, now time.Time) registry.Verification {
+	r := s.Verifications[v.Name]
 	last := cmp.Or(r.Newest, &client.VerifyRun{})
 	isNew := func(d client.Damage) bool {
-		return d.VM == v.Name && d.Kind == client.DiskData && !d.Repaired && slices.Contains(specs.ReplicatedDisks(v.Spec), d.Name) && d.Found.After(last.Ended)
+		return d.VM == v.Name && d.Kind == client.DiskData && !d.Repaired && slices.Contains(v.Spec.ReplicatedDisks(), d.Name) && d.Found.After(last.Ended)
 	}
 	for host, st := range s.Storage {
 		tried := r.Next.Sub(now) > observe.VerifyAgain-reportTime && r.Next.Sub(now) <= observe.VerifyAgain

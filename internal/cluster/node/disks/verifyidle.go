@@ -18,6 +18,7 @@ import (
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/filedisk"
 	"tandem/internal/services/store/wire"
 )
@@ -92,7 +93,7 @@ func (vf *Verifier) verifyIdle(ctx context.Context, r *tasks.Run, vm string, rat
 			r.Warn("%s was left out, because it is down", h.Name)
 		}
 	}
-	for _, disk := range specs.StoreDisks(v.Spec) {
+	for _, disk := range v.Spec.StoreDisks() {
 		ask("disk "+disk, func() (idleResult, error) { return verifyOnStore(ctx, vm, disk, rate, r.Progress) })
 	}
 	all.Wait()
@@ -133,7 +134,7 @@ func verifyOnStore(ctx context.Context, vm, disk string, rate uint64, progress f
 		return result, fmt.Errorf("the store could not verify it: %.300s", found.Error)
 	}
 	if result.Verified = 1; found.Damaged > 0 {
-		store, export, _ := specs.StoreOf(client.Disk(disk))
+		store, export, _ := specs.StoreOf(volume.Parse(disk))
 		result.Damage = []client.Damage{{Kind: client.StoreData, VM: vm, Name: export, Where: store, Sectors: found.Damaged, FirstByte: found.FirstByte}}
 	}
 	return result, nil

@@ -29,7 +29,7 @@ type verifying struct {
 	IdleOnly bool   `json:"idle_only,omitempty"` // no primary has a run
 }
 
-func (vf *Verifier) begin(ctx context.Context, v client.VM, w *verifying, overwrites bool, order func(context.Context) error) error {
+func (vf *Verifier) begin(ctx context.Context, v registry.VM, w *verifying, overwrites bool, order func(context.Context) error) error {
 	w.verifier, w.VM = vf, v.Name
 	q := tasks.Request{Kind: client.TaskDiskVerify, VM: v.Name, Made: v.Made, Text: "verify the disks of " + v.Name, Locks: registry.Locks{Reads: v.Name},
 		Work: w, Accept: func(ctx context.Context, _ *tasks.Run) error { return order(ctx) }}

@@ -13,9 +13,8 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/sandbox"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host"
-	"tandem/internal/host/nbd"
-	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/image/ext4"
 	"tandem/internal/image/part"
@@ -26,24 +25,24 @@ const storeTime = 5 * time.Second
 
 // Of returns how a VM's guest uses one of its disks. copyOf returns the path of this host's current copy of a
 // replicated disk, or "" if there is none.
-func Of(ctx context.Context, v client.VM, slot int, copyOf func(disk string) string) client.Use {
-	if !v.Power || slot < 0 || slot >= len(v.Spec.Disks) {
+func Of(ctx context.Context, v registry.VM, slot int, copyOf func(disk string) string) client.Use {
+	if !v.Power {
 		return client.Unused
 	}
-	disk := v.Spec.Disks[slot].Address()
+	disk := v.Spec.Disk(slot)
 	switch root := fmt.Sprintf("root=/dev/vd%c", 'a'+slot); {
-	case v.Spec.Disks[slot].IsEmpty():
+	case disk.IsEmpty():
 		return client.Unused
 	case v.Spec.Image != "" && slot == 0, strings.Contains(v.Spec.Append, root):
 		return client.UsedAsRoot
-	case site.IsReplicated(disk):
-		return ofFile(ctx, copyOf(disk))
-	case !nbd.IsURL(disk):
+	case disk.IsReplicated():
+		return ofFile(ctx, copyOf(disk.Address()))
+	case !disk.InStore():
 		return client.UseUnknown
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
-	d, err := snapshot.Look(ctx, disk)
+	d, err := disk.Volume().Read(ctx)
 	if err != nil {
 		return client.UseUnknown
 	}

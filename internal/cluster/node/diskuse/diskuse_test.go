@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"tandem/client"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // ext4Disk begins like a file system, of which the superblock is enough here.
@@ -66,7 +68,7 @@ func TestMounted(t *testing.T) {
 
 // The disk that a guest runs from is known without a look, while it runs.
 func TestOf(t *testing.T) {
-	v := client.VM{Name: "web", Power: true, Spec: client.Spec{Image: "debian", Disks: []client.Disk{"nbd://127.0.0.1:1/a", "nbd://127.0.0.1:1/b", client.EmptyDrive}}}
+	v := registry.VM{Name: "web", Power: true, Spec: vmspec.Parse(client.Spec{Image: "debian", Disks: []client.Disk{"nbd://127.0.0.1:1/a", "nbd://127.0.0.1:1/b", client.EmptyDrive}})}
 	if Of(t.Context(), v, 0, nil) != client.UsedAsRoot {
 		t.Error("an image's disk is let go")
 	}
@@ -86,7 +88,7 @@ func TestOf(t *testing.T) {
 
 // A replicated disk is judged by this host's copy, and nothing is known without one.
 func TestReplicated(t *testing.T) {
-	v := client.VM{Power: true, Spec: client.Spec{Disks: []client.Disk{"replicated:aaaaaaaaaaaa"}}}
+	v := registry.VM{Power: true, Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{"replicated:aaaaaaaaaaaa"}})}
 	for want, disk := range map[client.Use][]byte{client.Mounted: ext4Disk(4), client.Unused: ext4Disk(0), client.UseUnknown: nil} {
 		path := filepath.Join(t.TempDir(), "disk")
 		if disk != nil {

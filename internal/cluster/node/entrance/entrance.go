@@ -33,7 +33,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/cluster/wiring"
 	"tandem/internal/core/ft"
 	"tandem/internal/host/route"
@@ -118,7 +117,7 @@ func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, all guests
 	all.byAddress = map[netip.Addr]guest{}
 	unconfirmed := map[string]time.Time{}
 	for _, v := range s.VMs {
-		cfg, routed := vmspec.Route(v.Spec)
+		cfg, routed := v.Spec.Route()
 		own, here := e.table.ReplicaOf(v.Name)
 		if !routed || v.Deleted && !here {
 			continue

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/route"
 )
 
@@ -20,7 +19,7 @@ func (e *Entrance) storeNames(s *registry.Snapshot) error {
 	d := route.NewDirectory()
 	d.Machines = machineAddresses(s)
 	for _, v := range s.VMs {
-		if cfg, routed := vmspec.Route(v.Spec); routed && !v.Deleted {
+		if cfg, routed := v.Spec.Route(); routed && !v.Deleted {
 			d.Add(v.Name, cfg)
 		}
 	}

@@ -8,8 +8,6 @@ import (
 
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/probe"
-	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 )
 
 // This file looks for signs of life on the VMs' LAN while this server has no quorum. After a boot it has no copy that could send test frames.
@@ -33,7 +31,7 @@ func (ec *Collector) callServers(now time.Time) []string {
 	if now.Sub(ec.called).Abs() >= callEvery {
 		ec.called = now
 		for _, v := range s.VMs {
-			for _, card := range specs.CardsOf(v) {
+			for _, card := range v.Cards() {
 				if bridge := card.Network().SignOfLife().Bridge; bridge != "" && !slices.Contains(lans, probe.LAN{Bridge: bridge, VLAN: card.VLAN}) {
 					lans = append(lans, probe.LAN{Bridge: bridge, VLAN: card.VLAN})
 				}
@@ -51,7 +49,7 @@ func (ec *Collector) servedElsewhere(now time.Time) (vms []string) {
 	answers := func(t probe.ServiceTest) bool { return !t.Check && !t.Fails && now.Sub(t.Passed) <= t.MaxAge }
 	for _, v := range ec.records.Last().VMs {
 		own, has := ec.table.ReplicaOf(v.Name)
-		_, routed := vmspec.Route(v.Spec)
+		_, routed := v.Spec.Route()
 		lacksTestFrames := !has || routed && own.Status.Role == observe.RoleBackup // which the primary's host would answer
 		if lacksTestFrames && slices.ContainsFunc(ec.prober.Service(v.Name), answers) {
 			vms = append(vms, v.Name)

@@ -25,7 +25,7 @@ func (ec *Collector) KeepProofs(ctx context.Context, c *etcd.Client, s *registry
 			continue
 		}
 		if p, changed := survey.Remember(v); changed {
-			_ = c.SaveProof(ctx, s, v.Name, &p) // the next turn tries again
+			_ = c.SaveSide(ctx, s, v, &p) // the next turn tries again
 		}
 	}
 }
@@ -42,7 +42,7 @@ func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *regi
 	if !responsible || view == nil || view.Revision != s.Revision {
 		return nil
 	}
-	next, changed := s.Noted.Follow(view.Conditions, view.VMs, now)
+	next, changed := s.Noted.Follow(view.Conditions, registry.Texts(view.VMs), now)
 	next, holdsOthers := next.Holding(view.Held())
 	for _, c := range view.All() {
 		causesOutage := availability.IsCause(c.Kind) && !condition.IsTransient(c)

@@ -28,8 +28,8 @@ const PulseEvery = 500 * time.Millisecond
 // maxPulseAddresses bounds the addresses of one server.
 const maxPulseAddresses = 4
 
-func pulsesToward(spec client.Spec) (hosts []string) {
-	for _, c := range vmspec.Cards(spec) {
+func pulsesToward(spec vmspec.Spec) (hosts []string) {
+	for _, c := range spec.Cards {
 		hosts = append(hosts, c.Network().SignOfLife().PulsesToward...)
 	}
 	return hosts
@@ -110,9 +110,9 @@ func (ec *Collector) PulseThroughSwitches(ctx context.Context) {
 	wg.Wait()
 }
 
-func switchesOf(vms []client.VM) (addresses []string) {
+func switchesOf(vms []registry.VM) (addresses []string) {
 	for _, v := range vms {
-		for _, p := range vmspec.Paths(v.Spec) {
+		for _, p := range v.Spec.Paths() {
 			if p.Kind == client.KindSwitch && !slices.Contains(addresses, p.Address) {
 				addresses = append(addresses, p.Address)
 			}
@@ -163,7 +163,7 @@ func (ec *Collector) notePrimaries(replicas []processes.Replica) {
 	for _, p := range replicas {
 		v, _ := s.VM(p.VM)
 		partner, isPair := s.Partner(ec.records.Self())
-		if cards := vmspec.Cards(v.Spec); !isPair || p.Status.Role != observe.RoleBackup || len(cards) != 1 || len(pulsesToward(v.Spec)) == 0 {
+		if cards := v.Spec.Cards; !isPair || p.Status.Role != observe.RoleBackup || len(cards) != 1 || len(pulsesToward(v.Spec)) == 0 {
 			continue
 		}
 		for _, t := range ec.prober.Service(p.VM) {

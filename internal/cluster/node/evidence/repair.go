@@ -15,7 +15,6 @@ import (
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/control"
 	"tandem/internal/host/tap"
@@ -48,12 +47,12 @@ func (ec *Collector) repair(ctx context.Context, replicas []processes.Replica, n
 			continue // it is still setting its taps up
 		}
 		v, _ := ec.health.VM(p.VM)
-		for _, card := range vmspec.Cards(v.Spec) {
+		for _, card := range v.Spec.Cards {
 			if cfg, isTap := card.Tap(); isTap {
 				ec.repairTap(ctx, p, cfg, now)
 			}
 		}
-		if cfg, routed := vmspec.Route(v.Spec); routed && p.Status.State == control.Replaying && errors.Is(ec.health.Wiring(cfg.Addresses[0]).Trouble, wiring.ErrTapLost) {
+		if cfg, routed := v.Spec.Route(); routed && p.Status.State == control.Replaying && errors.Is(ec.health.Wiring(cfg.Addresses[0]).Trouble, wiring.ErrTapLost) {
 			ec.replace(ctx, p, "its tap device "+cfg.Device()+" was deleted", now)
 		}
 		primaryElsewhere := ec.records.Trouble() == nil && v.Primary != nil && v.Primary.Node != ec.records.Self()

@@ -9,12 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 )
 
 // RestartGuests reboots and starts guests as their settings ask. judge/restart.go argues when that is safe. This function adds that
@@ -31,14 +29,14 @@ func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *regis
 			continue
 		}
 		if p, changed := survey.GraceOf(&i); changed {
-			failed = errors.Join(failed, c.SaveProof(ctx, s, i.Name, &p))
+			failed = errors.Join(failed, c.SaveSide(ctx, s, i.VM, &p))
 			continue
 		}
 		r, due := survey.RestartOf(&i)
 		if !due || r.Reboot && isShuttingDown(ctx, c, i.VM, now) {
 			continue
 		}
-		if err := c.SaveProof(ctx, s, i.Name, &r.Proof); err != nil {
+		if err := c.SaveSide(ctx, s, i.VM, &r.Proof); err != nil {
 			failed = errors.Join(failed, err)
 			continue
 		}
@@ -62,12 +60,12 @@ func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *regis
 }
 
 // isShuttingDown reports whether a guest may be shutting down. Its services get as long to stop as to start.
-func isShuttingDown(ctx context.Context, c *etcd.Client, v client.VM, now time.Time) bool {
+func isShuttingDown(ctx context.Context, c *etcd.Client, v registry.VM, now time.Time) bool {
 	events, err := c.Events(ctx, v.Name)
 	for _, e := range slices.Backward(events) {
 		switch e.Cause {
 		case records.CauseShutdown:
-			return now.Sub(e.Time) < vmspec.StartTimeout(v.Spec)
+			return now.Sub(e.Time) < v.Spec.Timers().Start
 		case records.CausePowerOn, records.CauseReset:
 			return false
 		}

@@ -97,7 +97,7 @@ func (ds *Devices) Set(ctx context.Context, host string, d client.FenceDevice) (
 	if before, err := was.Open(ds.local.OpenSecret); err == nil && fence.IsSame(before, d) {
 		record.Tested, record.Timed = was.Tested, was.Timed
 	}
-	return struct{}{}, c.SaveFenceDevice(ctx, s, host, &record)
+	return struct{}{}, c.Save(ctx, s, host, &record)
 }
 
 // keepPassword gives a device the password of the one that it replaces, if the request asks for that and the agent is the same.
@@ -139,7 +139,7 @@ func (ds *Devices) Delete(ctx context.Context, host string) (struct{}, error) {
 	if _, exists := s.FenceDevices[host]; !exists {
 		return struct{}{}, api.NotFound("fence device", "for "+host)
 	}
-	return struct{}{}, c.SaveFenceDevice(ctx, s, host, nil)
+	return struct{}{}, c.Save[registry.FenceDevice](ctx, s, host, nil)
 }
 
 // Run runs the agent of a device until ctx ends. It needs no quorum.

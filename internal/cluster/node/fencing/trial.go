@@ -73,7 +73,7 @@ func (ds *Devices) Test(ctx context.Context, host string) (client.Task, error) {
 	return ds.tasks.Begin(ctx, tasks.Request{Kind: client.TaskFenceTest, Text: "test the fence device of " + host, Work: work,
 		Accept: func(ctx context.Context, _ *tasks.Run) error { // a device that fails this test must not count as tested
 			d.Tested = time.Time{}
-			return c.SaveFenceDevice(ctx, s, host, &d)
+			return c.Save(ctx, s, host, &d)
 		}})
 }
 
@@ -178,7 +178,7 @@ func (w *trial) switchOn(ctx context.Context, _ *tasks.Run) error {
 		}
 		d.Tested, d.Timed = time.Now().UTC(), w.Times
 		d.Timed.Test = d.Tested
-		return c.SaveFenceDevice(ctx, s, w.Host, &d)
+		return c.Save(ctx, s, w.Host, &d)
 	})
 }
 

@@ -19,10 +19,7 @@ import (
 	"tandem/internal/cluster/node/peerquery"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/world"
-	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/store/wire"
 )
@@ -254,8 +251,8 @@ func (ct *Controller) markOutdated(ctx context.Context, s *fork.Sight) {
 		v, _ := s.Records.VM(c.VM)
 		p, _ := ct.Table.ReplicaOf(c.VM)
 		for _, d := range v.Spec.Disks {
-			vol, user := volume.Of(d.Address()), wire.User{Realm: s.Records.Identity.ID, VM: v.Name, Many: vmspec.SharesDisk(d)}
-			if vol == nil || c.Serves() || p.Status.Epoch == 0 {
+			vol, user := d.Volume(), wire.User{Realm: s.Records.Identity.ID, VM: v.Name, Many: d.HasManyWriters()}
+			if c.Serves() || p.Status.Epoch == 0 {
 				continue
 			}
 			asking.Go(func() {
@@ -273,7 +270,7 @@ func (ct *Controller) markOutdated(ctx context.Context, s *fork.Sight) {
 func (ct *Controller) distrusted() (list []client.StaleCopy) {
 	for _, v := range ct.Records.Last().VMs {
 		dir, c := ct.Local.DiskDir(v.Name), client.StaleCopy{VM: v.Name, Host: ct.Records.Self()}
-		if len(dir.DistrustedMark().Current) == 0 || !specs.MayFork(v.Spec) {
+		if len(dir.DistrustedMark().Current) == 0 || !v.Spec.MayFork() {
 			continue
 		}
 		files, _ := dir.List()

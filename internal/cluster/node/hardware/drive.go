@@ -20,6 +20,7 @@ import (
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
+	"tandem/internal/host/volume"
 )
 
 // Keep starts a goroutine for each VM with a pending change that this host is responsible for.
@@ -39,7 +40,7 @@ func (ch *Changer) Keep(ctx context.Context, s *registry.Snapshot) {
 
 // driverOf returns the one host that works on a change. That is the primary's host, because it sees the primary's state. If the VM
 // is off, it is the host that received the request, or else the first host that is up.
-func driverOf(s *registry.Snapshot, v client.VM, c client.HardwareChange) string {
+func driverOf(s *registry.Snapshot, v registry.VM, c client.HardwareChange) string {
 	if h, known := s.Node(s.Claims[v.Name].Node); known && !isOff(s, v) {
 		return h.Name
 	}
@@ -115,7 +116,7 @@ func (ch *Changer) drive(ctx context.Context, name string) {
 }
 
 // reload reads the records before a step that changes something. It fails if the VM or its claim differs from that in view.
-func (ch *Changer) reload(ctx context.Context, view *registry.Snapshot, name string) (*etcd.Client, *registry.Snapshot, client.VM, error) {
+func (ch *Changer) reload(ctx context.Context, view *registry.Snapshot, name string) (*etcd.Client, *registry.Snapshot, registry.VM, error) {
 	c, s, v, err := ch.records.LoadVM(ctx, name)
 	if was, _ := view.VM(name); err == nil && (v.Revision != was.Revision || s.Claims[name] != view.Claims[name]) {
 		err = etcd.ErrChanged
@@ -130,7 +131,7 @@ func isRefusal(err error) bool {
 }
 
 // report asks the primary about a change. If the primary is on another host, only its answers to orders are available.
-func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, a *attempt) converge.Report {
+func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v registry.VM, c client.HardwareChange, a *attempt) converge.Report {
 	primary := observe.InstanceOf(s, v).Primary
 	switch {
 	case isOff(s, v):
@@ -167,11 +168,11 @@ func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM
 }
 
 // order has the primary make a change, and notes its answer.
-func (ch *Changer) order(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, a *attempt) error {
+func (ch *Changer) order(ctx context.Context, s *registry.Snapshot, v registry.VM, c client.HardwareChange, a *attempt) error {
 	host := s.Claims[v.Name].Node
 	err := ch.prepare(ctx, s, v, c, host)
 	if err == nil && c.Kind == client.ChangeAttach {
-		err = ch.relay.LendCertificates(ctx, s, v.Name, c.Disk)
+		err = ch.relay.LendCertificates(ctx, s, v.Name, volume.Parse(c.Disk))
 	}
 	switch o := orderOf(c); {
 	case err != nil:
@@ -191,7 +192,7 @@ func (ch *Changer) order(ctx context.Context, s *registry.Snapshot, v client.VM,
 }
 
 // endOffline ends a change of a VM that is off. Its preparation may have taken a claim, so the records are read again.
-func (ch *Changer) endOffline(ctx context.Context, was client.VM, change client.HardwareChange, refusal error) error {
+func (ch *Changer) endOffline(ctx context.Context, was registry.VM, change client.HardwareChange, refusal error) error {
 	c, s, v, err := ch.records.LoadVM(ctx, was.Name)
 	if err != nil || v.Revision != was.Revision {
 		return cmp.Or(err, etcd.ErrChanged)
@@ -200,7 +201,7 @@ func (ch *Changer) endOffline(ctx context.Context, was client.VM, change client.
 }
 
 // end commits a change, or undoes it if it was refused.
-func (ch *Changer) end(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, change client.HardwareChange, refusal error) error {
+func (ch *Changer) end(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM, change client.HardwareChange, refusal error) error {
 	e := client.Event{Kind: "asked", Epoch: s.Claims[v.Name].Epoch, Text: change.String()}
 	if change.By != "" {
 		e.Text += " (by " + change.By + ")"

@@ -24,7 +24,9 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
+	"tandem/internal/host/volume"
 )
 
 // world is a VM with one drive, whose changes the real Changers of two hosts make on a fake clock. Each request to the
@@ -93,7 +95,7 @@ func (d door) Send(_ context.Context, vm string, o control.Order) (*etcd.Client,
 	return nil, 0, d.OrderHere(vm, o)
 }
 
-func (door) LendCertificates(context.Context, *registry.Snapshot, string, client.Disk) error {
+func (door) LendCertificates(context.Context, *registry.Snapshot, string, volume.Disk) error {
 	return nil
 }
 
@@ -128,7 +130,9 @@ func (w *world) restart(host string) {
 	rc := records.NewRecords(lh)
 	rc.SetSettings(&local.Settings{Name: host})
 	rc.Connect(w.server.Client(w.t, host, ""))
-	ch := NewChanger(lh, rc, door{world: w, host: host, ctx: ctx}, func(context.Context, *registry.Snapshot, client.VM, client.HardwareChange, string) error { return nil })
+	ch := NewChanger(lh, rc, door{world: w, host: host, ctx: ctx}, func(context.Context, *registry.Snapshot, registry.VM, client.HardwareChange, string) error {
+		return nil
+	})
 	ch.next, w.stop[host] = w.next, stop
 	lh.Go(func() { rc.Watch(ctx, rc.Client()) })
 	lh.Go(func() { _ = rc.Await(ctx, func(s *registry.Snapshot) bool { ch.Keep(ctx, s); return false }) })
@@ -141,7 +145,7 @@ func (w *world) must(errs ...error) {
 	}
 }
 
-func (w *world) load() (*etcd.Client, *registry.Snapshot, client.VM) {
+func (w *world) load() (*etcd.Client, *registry.Snapshot, registry.VM) {
 	c := w.server.Client(w.t, "", "")
 	s, err := c.Load(w.t.Context())
 	w.must(err)
@@ -159,15 +163,15 @@ func (w *world) goLive(s *registry.Snapshot, drive string) {
 		c.SaveCopy(ctx, "db", p.host, registry.Copy{Token: p.token, Role: observe.RolePrimary, Epoch: epoch, State: control.Protected, Alive: true}))
 }
 
-func diskOf(v client.VM) string {
+func diskOf(v registry.VM) string {
 	if v.Spec.Disks[0].IsEmpty() {
 		return ""
 	}
-	return string(v.Spec.Disks[0])
+	return v.Spec.Disks[0].String()
 }
 
 // step lets one thing happen. w.mu is held.
-func (w *world) step(c *etcd.Client, s *registry.Snapshot, v client.VM, faults bool) {
+func (w *world) step(c *etcd.Client, s *registry.Snapshot, v registry.VM, faults bool) {
 	ctx, p := w.t.Context(), w.primary
 	_, pending := v.PendingChange()
 	v.Revision++
@@ -180,8 +184,8 @@ func (w *world) step(c *etcd.Client, s *registry.Snapshot, v client.VM, faults b
 		w.goLive(s, diskOf(v))
 	case !faults:
 	case n < 12 && !pending:
-		change := client.HardwareChange{ID: fmt.Sprint(v.Revision), Host: "a", Kind: client.ChangeDetach, Disk: v.Spec.Disks[0]}
-		if change.Disk.IsEmpty() {
+		change := client.HardwareChange{ID: fmt.Sprint(v.Revision), Host: "a", Kind: client.ChangeDetach, Disk: v.Spec.Disks[0].Text()}
+		if v.Spec.Disks[0].IsEmpty() {
 			change.Kind, change.Disk = client.ChangeAttach, client.Disk("/disk"+change.ID)
 		}
 		v.PutChange(change)
@@ -230,7 +234,7 @@ func simulate(t *testing.T, steps int, bug func(*converge.Report)) (err error) {
 			next: func(r converge.Report) converge.Step { bug(&r); return converge.Next(r) }}
 		w.server.LeaseTime = 1000 * time.Hour
 		c, s, _ := w.load()
-		v := client.VM{Name: "db", Spec: client.Spec{Disks: []client.Disk{client.EmptyDrive}}}
+		v := registry.VM{Name: "db", Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{client.EmptyDrive}})}
 		w.must(c.CreateVM(t.Context(), s, v, registry.Secrets{}), c.SaveState(t.Context(), s, "db", registry.State{}))
 		for _, host := range []string{"a", "b"} {
 			w.must(c.SaveNode(t.Context(), s, client.Node{Name: host, Release: client.Release(release.Current)}), c.Heartbeat(host).Save(t.Context(), registry.Alive{}))

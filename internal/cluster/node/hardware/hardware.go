@@ -27,6 +27,7 @@ import (
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
+	"tandem/internal/host/volume"
 )
 
 // changeTime is how long a request waits for an earlier change to end, and then again for its own outcome.
@@ -47,13 +48,13 @@ type Primaries interface {
 	Find(ctx context.Context, vm string) (relay.Place, *registry.Snapshot, *etcd.Client, error)
 	Send(ctx context.Context, vm string, o control.Order) (*etcd.Client, uint64, error)
 	OrderHere(vm string, o control.Order) error
-	LendCertificates(ctx context.Context, s *registry.Snapshot, vm string, disk client.Disk) error
+	LendCertificates(ctx context.Context, s *registry.Snapshot, vm string, disk volume.Disk) error
 	StatusHere(vm, token string) (control.Status, error)
 }
 
 // Prepare does the part of a change that is not the primary's, such as creating a disk. It may be repeated.
 // primary is the primary's host, or empty if the VM is off.
-type Prepare func(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, primary string) error
+type Prepare func(ctx context.Context, s *registry.Snapshot, v registry.VM, c client.HardwareChange, primary string) error
 
 // NewChanger connects a Changer to the parts that it uses.
 func NewChanger(lh *local.Host, rc *records.Records, rl Primaries, prepare Prepare) *Changer {
@@ -61,12 +62,12 @@ func NewChanger(lh *local.Host, rc *records.Records, rl Primaries, prepare Prepa
 }
 
 // Plan checks a request against a VM's definition, and returns the change. It is called again if the definition changes meanwhile.
-type Plan func(s *registry.Snapshot, v client.VM) (client.HardwareChange, error)
+type Plan func(s *registry.Snapshot, v registry.VM) (client.HardwareChange, error)
 
 var errTurn = errors.New("another change is pending")
 
 // Change makes a change, and returns the VM's new definition.
-func (ch *Changer) Change(ctx context.Context, name string, plan Plan) (client.VM, error) {
+func (ch *Changer) Change(ctx context.Context, name string, plan Plan) (registry.VM, error) {
 	var id string
 	turn, cancel := context.WithTimeout(ctx, changeTime)
 	defer cancel()
@@ -74,7 +75,7 @@ func (ch *Changer) Change(ctx context.Context, name string, plan Plan) (client.V
 		return errors.Is(err, errTurn) || errors.Is(err, etcd.ErrChanged) || id != "" && records.Silent(err)
 	}
 	if err := local.RetryWhile(turn, again, func() error { return ch.store(ctx, name, plan, &id) }); err != nil {
-		return client.VM{}, err
+		return registry.VM{}, err
 	}
 	return ch.await(ctx, name, id)
 }
@@ -127,7 +128,7 @@ func (ch *Changer) checkPrimary(ctx context.Context, name string) error {
 	return nil
 }
 
-func find(v client.VM, id string) (client.HardwareChange, bool) {
+func find(v registry.VM, id string) (client.HardwareChange, bool) {
 	if at := slices.IndexFunc(v.HardwareChanges, func(c client.HardwareChange) bool { return c.ID == id }); at >= 0 {
 		return v.HardwareChanges[at], true
 	}
@@ -135,12 +136,12 @@ func find(v client.VM, id string) (client.HardwareChange, bool) {
 }
 
 // isOff reports whether no copy of a VM runs, and none should.
-func isOff(s *registry.Snapshot, v client.VM) bool {
+func isOff(s *registry.Snapshot, v registry.VM) bool {
 	return !observe.IsOn(s, v) && !observe.MayRun(s, observe.InstanceOf(s, v).Primary)
 }
 
 // await returns the outcome of a change.
-func (ch *Changer) await(ctx context.Context, name, id string) (v client.VM, err error) {
+func (ch *Changer) await(ctx context.Context, name, id string) (v registry.VM, err error) {
 	ended := ch.records.AwaitFor(ctx, changeTime, func(s *registry.Snapshot) bool {
 		var exists bool
 		v, exists = s.VM(name)
@@ -158,5 +159,5 @@ func (ch *Changer) await(ctx context.Context, name, id string) (v client.VM, err
 	if ended {
 		return v, err
 	}
-	return client.VM{}, api.Failf(http.StatusServiceUnavailable, "the change is stored, but has not been made within %v: tandem status shows it until the cluster has made or undone it", changeTime)
+	return registry.VM{}, api.Failf(http.StatusServiceUnavailable, "the change is stored, but has not been made within %v: tandem status shows it until the cluster has made or undone it", changeTime)
 }

@@ -9,9 +9,8 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // orderOf returns the order that makes the primary carry out a change, or nil if the kind of change is from a later release.
@@ -38,41 +37,35 @@ func orderOf(c client.HardwareChange) control.Order {
 
 // diskAfter returns what a drive holds after an attach or a detach, as the primary names it.
 func diskAfter(c client.HardwareChange) string {
-	switch {
-	case c.Kind != client.ChangeAttach:
+	if c.Kind != client.ChangeAttach {
 		return ""
-	case site.IsReplicated(c.Disk.Address()):
-		return c.Disk.Address()
 	}
-	return string(c.Disk)
+	return volume.Parse(c.Disk).Address()
 }
 
 // apply puts a change into a VM's definition.
-func apply(s *registry.Snapshot, v *client.VM, c client.HardwareChange, now time.Time) {
-	spec := &v.Spec
-	spec.Disks, spec.Sizes = slices.Clone(spec.Disks), slices.Clone(spec.Sizes)
+func apply(s *registry.Snapshot, v *registry.VM, c client.HardwareChange, now time.Time) {
+	spec, disk := &v.Spec, volume.Parse(c.Disk)
 	switch c.Kind {
 	case client.ChangeAttach:
-		specs.PutDisk(spec, c.Slot, c.Disk, c.Bytes)
-		specs.ForgetDetached(v, c.Disk.Address())
+		spec.PutDisk(c.Slot, disk, c.Bytes)
+		specs.ForgetDetached(v, disk.Address())
 		v.NoteDiskChange(client.DiskChange{At: now, Slot: c.Slot, New: diskAfter(c), Returned: c.Returned})
 	case client.ChangeDetach:
-		if site.IsReplicated(c.Disk.Address()) {
+		if disk.IsReplicated() {
 			v.Detached = append(slices.Clone(v.Detached), detached(s, *v, c))
 		}
-		specs.PutDisk(spec, c.Slot, client.EmptyDrive, 0)
-		v.NoteDiskChange(client.DiskChange{At: now, Slot: c.Slot, Old: c.Disk.Address()})
+		spec.PutDisk(c.Slot, volume.Disk{}, 0)
+		v.NoteDiskChange(client.DiskChange{At: now, Slot: c.Slot, Old: disk.Address()})
 	case client.ChangeResize:
-		if c.Slot < len(spec.Sizes) { // Without a recorded size, the disk is measured at each start.
-			spec.Sizes[c.Slot] = max(spec.Sizes[c.Slot], c.Bytes)
+		if d := spec.Disk(c.Slot); d.Size != 0 { // Without a recorded size, the disk is measured at each start.
+			spec.PutDisk(c.Slot, d, max(d.Size, c.Bytes))
 		}
 	case client.ChangeDisc:
 		specs.PutDisc(spec, c.Slot, c.File, c.Sum)
 	case client.ChangeLink:
-		if list, cards := spec.Networks(), vmspec.Cards(*spec); c.Slot < len(cards) {
-			cards[c.Slot].Down = c.Down
-			list[c.Slot] = cards[c.Slot].String()
-			spec.SetNetworks(list)
+		if spec.Cards = slices.Clone(spec.Cards); c.Slot < len(spec.Cards) {
+			spec.Cards[c.Slot].Down = c.Down
 		}
 	case client.ChangeMemory:
 		spec.Target = int64(c.Bytes)
@@ -80,9 +73,9 @@ func apply(s *registry.Snapshot, v *client.VM, c client.HardwareChange, now time
 }
 
 // currentHosts lists the hosts that have a current copy of the disk that a change names. No new backup is made while the change is pending.
-func currentHosts(s *registry.Snapshot, v client.VM, c client.HardwareChange) (hosts []string) {
+func currentHosts(s *registry.Snapshot, v registry.VM, c client.HardwareChange) (hosts []string) {
 	for _, h := range s.Nodes {
-		if s.Storage[h.Name].VMs[v.Name].Current(s.Claims[v.Name], []string{c.Disk.Address()}) {
+		if s.Storage[h.Name].VMs[v.Name].Current(s.Claims[v.Name], []string{volume.Parse(c.Disk).Address()}) {
 			hosts = append(hosts, h.Name)
 		}
 	}
@@ -101,8 +94,8 @@ func holdersOf(s *registry.Snapshot, vm string, backups []string) (hosts []strin
 }
 
 // detached describes a replicated disk that is being detached. If the VM is off, the disk's marks show which hosts have a current copy.
-func detached(s *registry.Snapshot, v client.VM, c client.HardwareChange) client.DetachedDisk {
-	d := client.DetachedDisk{Disk: c.Disk.Address(), Size: v.Spec.Sizes[c.Slot], Hosts: c.Holders}
+func detached(s *registry.Snapshot, v registry.VM, c client.HardwareChange) client.DetachedDisk {
+	d := client.DetachedDisk{Disk: volume.Parse(c.Disk).Address(), Size: v.Spec.Disks[c.Slot].Size, Hosts: c.Holders}
 	if len(d.Hosts) == 0 {
 		d.Hosts = currentHosts(s, v, c)
 	}

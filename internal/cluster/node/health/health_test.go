@@ -18,6 +18,7 @@ import (
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/services/netswitch"
 	"tandem/internal/services/store"
 )
@@ -31,8 +32,8 @@ func second(n int) time.Time { return noon.Add(time.Duration(n) * time.Second) }
 // viewWith is a view of a VM on a store, with the reports of the hosts b and c.
 func viewWith(reports []*registry.Report) *judge.View {
 	s := &registry.Snapshot{Alive: map[string]registry.Alive{"b": {Health: reports[0]}, "c": {Health: reports[1]}}}
-	db := client.VMInfo{VM: client.VM{Name: "db", Power: true, FT: true}, Health: []client.Component{{Kind: client.KindStore, Name: "127.0.0.3:10809"}}}
-	return judge.SurveyOf(s, noon).View([]client.VMInfo{db}, nil)
+	db := registry.VMInfo{VM: registry.VM{Name: "db", Power: true, FT: true}, Health: []client.Component{{Kind: client.KindStore, Name: "127.0.0.3:10809"}}}
+	return judge.SurveyOf(s, noon).View([]registry.VMInfo{db}, nil)
 }
 
 // What a host saw while etcd had no quorum is recorded afterwards, once, even if its daemon was
@@ -101,8 +102,8 @@ func TestChecks(t *testing.T) {
 	go func() { ended <- store.Serve(ctx, disks, store.Config{Folder: dir}) }()
 	go func() { ended <- netswitch.Serve(ctx, ports, netswitch.Config{}) }()
 	at := disks.Addr().String()
-	targets := judge.TargetsOf([]client.VM{{Spec: client.Spec{Disks: []client.Disk{client.Disk("nbd://" + at + "/db"), client.Disk("nbd://" + at + "/gone")}, Network: "switch:" + ports.Addr().String()}},
-		{Spec: client.Spec{Network: "tap:x,bridge=tandem-none"}}})
+	targets := judge.TargetsOf([]registry.VM{{Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{client.Disk("nbd://" + at + "/db"), client.Disk("nbd://" + at + "/gone")}, Network: "switch:" + ports.Addr().String()})},
+		{Spec: vmspec.Parse(client.Spec{Network: "tap:x,bridge=tandem-none"})}})
 	failing := func() (list []string) {
 		var local checker
 		for range judge.FailuresToReport {

@@ -14,7 +14,6 @@ import (
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/system"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/uplink"
 	"tandem/internal/cluster/wiring"
 )
@@ -130,7 +129,7 @@ func stationsOf(v *judge.View) (hosts []netip.Addr, guests []uplink.MAC) {
 		}
 	}
 	for _, i := range v.VMs {
-		for _, card := range specs.CardsOf(i.VM) {
+		for _, card := range i.VM.Cards() {
 			guests = append(guests, card.MAC)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/registry"
 )
 
 var (
@@ -95,7 +96,7 @@ func (hm *Monitor) CollectHealth(out chan<- prometheus.Metric) {
 }
 
 // collectAnswers exports the two answers of a VM that should run.
-func collectAnswers(i *client.VMInfo, gauge func(*prometheus.Desc, float64, ...string)) {
+func collectAnswers(i *registry.VMInfo, gauge func(*prometheus.Desc, float64, ...string)) {
 	if !judge.ShouldRun(i) {
 		return
 	}

@@ -122,11 +122,11 @@ func (hm *Monitor) Current() *judge.View {
 func (hm *Monitor) hasEtcd() bool { return hm.records.Trouble() == nil && hm.records.Client() != nil }
 
 // VM returns a VM as the newest view has it.
-func (hm *Monitor) VM(name string) (client.VMInfo, bool) {
+func (hm *Monitor) VM(name string) (registry.VMInfo, bool) {
 	if v := hm.View.Load(); v != nil {
 		return v.VM(name)
 	}
-	return client.VMInfo{}, false
+	return registry.VMInfo{}, false
 }
 
 // Voters lists the machines that have a vote in the embedded etcd.
@@ -151,7 +151,7 @@ func (hm *Monitor) Components() []client.Component {
 
 // DescribeHere completes a VM on a host that cannot read etcd. primary is what its copy here says of itself, and
 // waiting why that copy waits for a claim, if it does.
-func (hm *Monitor) DescribeHere(i *client.VMInfo, primary registry.Copy, waiting string) {
+func (hm *Monitor) DescribeHere(i *registry.VMInfo, primary registry.Copy, waiting string) {
 	v := cmp.Or(hm.View.Load(), &judge.View{})
 	f := v.Facts[i.Name].Alone()
 	f.Primary, f.Waiting = primary, waiting
@@ -331,7 +331,7 @@ func (hm *Monitor) GuestIsUp(vm string) bool {
 // IsWhole reports whether all machines are up, and every VM that should be protected is.
 func (hm *Monitor) IsWhole() bool {
 	v := hm.View.Load()
-	lacksBackup := func(i client.VMInfo) bool {
+	lacksBackup := func(i registry.VMInfo) bool {
 		runs := i.Power && !i.Off()
 		return runs && i.FT && !i.Paired
 	}

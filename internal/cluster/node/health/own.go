@@ -10,6 +10,7 @@ import (
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // Own is the evidence that this host has collected (package evidence).
@@ -87,11 +88,11 @@ func (hm *Monitor) FailingChecks() []registry.Check {
 
 // CutOffSince returns when one of a VM's bridges or uplinks on this host has last reached its LAN. It is zero while all of them do.
 // failing is the result of FailingChecks, which serves for all VMs.
-func (hm *Monitor) CutOffSince(s client.Spec, failing []registry.Check) time.Time {
+func (hm *Monitor) CutOffSince(s vmspec.Spec, failing []registry.Check) time.Time {
 	if len(failing) == 0 {
 		return time.Time{}
 	}
-	targets := judge.TargetsOf([]client.VM{{Spec: s}})
+	targets := judge.TargetsOf([]registry.VM{{Spec: s}})
 	for _, c := range failing {
 		if t, used := targets[c.Subject]; used && client.LeadsToLAN(t.Kind) {
 			return c.Since.Add(-hm.local.LAN.Timeout)
@@ -112,4 +113,4 @@ func (hm *Monitor) Pressing(now time.Time) bool {
 }
 
 // WhyUnfit says what this host lacks for a VM; it is empty if it lacks nothing.
-func (hm *Monitor) WhyUnfit(s client.Spec) string { return judge.WhyUnfit(s, hm.Checks()) }
+func (hm *Monitor) WhyUnfit(s vmspec.Spec) string { return judge.WhyUnfit(s, hm.Checks()) }

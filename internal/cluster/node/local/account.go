@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tandem/client"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
@@ -180,7 +179,7 @@ func (a *Account) WithItsRights(open func() error) error {
 // Attributes are those of a replica's process: a session of its own, since it outlives
 // the daemon, and the control group that it begins in, nil for the daemon's. Rights that
 // it needs to begin with it has from us, and drops as it is confined.
-func (a *Account) Attributes(group *os.File, spec client.Spec) *syscall.SysProcAttr {
+func (a *Account) Attributes(group *os.File, spec vmspec.Spec) *syscall.SysProcAttr {
 	s := &syscall.SysProcAttr{Setsid: true}
 	if group != nil {
 		s.UseCgroupFD, s.CgroupFD = true, int(group.Fd())

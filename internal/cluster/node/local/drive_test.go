@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"tandem/client"
+	"tandem/internal/cluster/vmspec"
 )
 
 // A host writes no replicated disk while the drive that it had is not mounted, until an operator accepts that.
@@ -25,15 +26,15 @@ func TestUnmountedDrive(t *testing.T) {
 		t.Fatal(err)
 	}
 	replicated := client.Spec{Disks: []client.Disk{"replicated:0123456789ab"}}
-	if err := lh.MakeDiskDirFor("db", replicated); err == nil || !strings.Contains(err.Error(), "not mounted") {
+	if err := lh.MakeDiskDirFor("db", vmspec.Parse(replicated)); err == nil || !strings.Contains(err.Error(), "not mounted") {
 		t.Errorf("without the drive: %v", err)
 	}
-	if err := lh.MakeDiskDirFor("diskless", client.Spec{}); err != nil {
+	if err := lh.MakeDiskDirFor("diskless", vmspec.Parse(client.Spec{})); err != nil {
 		t.Error(err)
 	}
 	_, err := lh.AcceptDrive(t.Context())
 	NoteDrive(lh.State)
-	if err := errors.Join(err, lh.MakeDiskDirFor("db", replicated)); err != nil {
+	if err := errors.Join(err, lh.MakeDiskDirFor("db", vmspec.Parse(replicated))); err != nil {
 		t.Errorf("after the operator's word: %v", err)
 	}
 }
@@ -50,15 +51,15 @@ func TestHangingDrive(t *testing.T) {
 			t.Errorf("work that hangs: %v", err)
 		}
 		replicated := client.Spec{Disks: []client.Disk{"replicated:0123456789ab"}}
-		if err := lh.MakeDiskDirFor("db", replicated); !errors.Is(err, ErrDriveHangs) {
+		if err := lh.MakeDiskDirFor("db", vmspec.Parse(replicated)); !errors.Is(err, ErrDriveHangs) {
 			t.Errorf("a copy with replicated disks: %v", err)
 		}
-		if err := lh.MakeDiskDirFor("diskless", client.Spec{}); err != nil {
+		if err := lh.MakeDiskDirFor("diskless", vmspec.Parse(client.Spec{})); err != nil {
 			t.Errorf("a copy that needs no drive: %v", err)
 		}
 		close(thaw)
 		synctest.Wait()
-		if err := lh.MakeDiskDirFor("db", replicated); err != nil {
+		if err := lh.MakeDiskDirFor("db", vmspec.Parse(replicated)); err != nil {
 			t.Errorf("after the drive has recovered: %v", err)
 		}
 	})

@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/base/atomicfile"
-	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 	"tandem/internal/image"
 )
@@ -65,8 +65,8 @@ func (lh *Host) MakeDiskDir(vm string) error {
 }
 
 // MakeDiskDirFor is MakeDiskDir for a copy that starts, and never hangs. A copy without replicated disks needs no drive.
-func (lh *Host) MakeDiskDirFor(vm string, spec client.Spec) error {
-	if len(specs.ReplicatedDisks(spec)) > 0 {
+func (lh *Host) MakeDiskDirFor(vm string, spec vmspec.Spec) error {
+	if len(spec.ReplicatedDisks()) > 0 {
 		return lh.OnDrive(func() error { return lh.MakeDiskDir(vm) })
 	}
 	if err := lh.OnDrive(func() error { return lh.makeEmptyDiskDir(vm) }); !errors.Is(err, ErrDriveHangs) {
@@ -93,13 +93,13 @@ const NotesDir = "notes"
 
 // Predates reports whether a file was last written before a VM was created. A new VM may have the name of a deleted one, and must
 // not inherit its files. The deletion can't be relied on to remove them, because a host may miss it.
-func Predates(path string, v client.VM) bool {
+func Predates(path string, v registry.VM) bool {
 	st, err := os.Lstat(path)
 	return err == nil && st.ModTime().Before(v.Made)
 }
 
 // RetireConsole moves the console log of a deleted VM out of the way of a new one's.
-func (lh *Host) RetireConsole(v client.VM) {
+func (lh *Host) RetireConsole(v registry.VM) {
 	if path := lh.ConsoleFile(v.Name); Predates(path, v) {
 		if err := os.Rename(path, path+".old"); err != nil {
 			lh.Log.Warn("the console log still contains the output of a deleted VM with the same name", "vm", v.Name, "err", err)

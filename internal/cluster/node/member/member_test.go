@@ -181,7 +181,7 @@ func TestDependentHostIsNotFenced(t *testing.T) {
 	if err := local.SaveJSON(filepath.Join(lh.State, local.DependentsFile), []string{"a"}); err != nil {
 		t.Fatal(err)
 	}
-	s := &registry.Snapshot{VMs: []client.VM{{Name: "db"}}, Claims: map[string]registry.Claim{"db": {Epoch: 3, Owner: "P", Node: "a"}}, States: map[string]registry.State{"db": {}}}
+	s := &registry.Snapshot{VMs: []registry.VM{{Name: "db"}}, Claims: map[string]registry.Claim{"db": {Epoch: 3, Owner: "P", Node: "a"}}, States: map[string]registry.State{"db": {}}}
 	members, dependents := []etcd.Member{{ID: 1, Name: "a"}, {ID: 2, Name: "b"}, {ID: 3, Name: "w"}}, loadDependents(lh.State)
 	for _, heard := range []bool{false, true} {
 		rc.SetVotes(t.Context(), records.Votes{MayBeAlone: mb.noteDependents(&dependents, members, map[uint64]bool{1: heard, 2: true, 3: true})}, nil)

@@ -6,7 +6,6 @@ import (
 	"context"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/registry"
 )
@@ -37,7 +36,7 @@ func pairCouncil(seats []seat, s *registry.Snapshot) (promote, resign seat) {
 	if len(spares) != 1 || len(voters) != 1 || isEmptied(spares[0]) {
 		return seat{}, seat{}
 	}
-	if s.StandsAside(voters[0].Name) || slices.ContainsFunc(s.VMs, func(v client.VM) bool { return v.FT }) {
+	if s.StandsAside(voters[0].Name) || slices.ContainsFunc(s.VMs, func(v registry.VM) bool { return v.FT }) {
 		return spares[0], seat{}
 	}
 	return seat{}, seat{}

@@ -10,6 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/registry"
 )
 
 var (
@@ -27,7 +28,7 @@ var (
 		archiveProvenDesc, archiveRiskDesc, archiveRequestsDesc, archiveBytesDesc}
 )
 
-func collectArchives(out chan<- prometheus.Metric, vms []client.VMInfo) {
+func collectArchives(out chan<- prometheus.Metric, vms []registry.VMInfo) {
 	for _, i := range vms {
 		gauge := func(d *prometheus.Desc, value float64, labels ...string) {
 			out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, append([]string{i.Name}, labels...)...)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"tandem/client"
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/node/health"
@@ -17,6 +16,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/report"
 	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )
 
@@ -169,7 +169,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		}
 		if s != nil && s.Claims[p.VM].Owner == p.Token {
 			gauge(protectedDesc, c.health.ProtectedHere(p.VM, p.Status), p.VM)
-			in := observe.InstanceOf(s, client.VM{Name: p.VM})
+			in := observe.InstanceOf(s, registry.VM{Name: p.VM})
 			out <- prometheus.MustNewConstMetric(backupsDesc, prometheus.GaugeValue, float64(in.Count(cluster.Protected)), p.VM)
 		}
 	}

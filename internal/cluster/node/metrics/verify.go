@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"tandem/client"
+	"tandem/internal/cluster/registry"
 )
 
 var (
@@ -17,7 +18,7 @@ var (
 	verifyDescs = []*prometheus.Desc{verifiedDesc, repairedDesc, unresolvedDesc, progressDesc}
 )
 
-func collectVerifications(out chan<- prometheus.Metric, vms []client.VMInfo) {
+func collectVerifications(out chan<- prometheus.Metric, vms []registry.VMInfo) {
 	for _, i := range vms {
 		gauge := func(d *prometheus.Desc, value float64, labels ...string) {
 			out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, append([]string{i.Name}, labels...)...)

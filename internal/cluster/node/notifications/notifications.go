@@ -32,6 +32,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/status"
 	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/registry"
 )
 
 // Every daemon feeds the cluster's ledger of notifications and delivers from it (package notify), so a host
@@ -163,7 +164,7 @@ func (sd *sender) plans(now time.Time) judge.Plans {
 }
 
 // findPlanned adds to the plans the VMs that are down, or are getting a new backup, because of a recent request.
-func findPlanned(ctx context.Context, c *etcd.Client, p *judge.Plans, vms []client.VMInfo, told []notify.Item, now time.Time) error {
+func findPlanned(ctx context.Context, c *etcd.Client, p *judge.Plans, vms []registry.VMInfo, told []notify.Item, now time.Time) error {
 	for _, i := range vms {
 		unreported := func(kind notify.Kind) bool {
 			return !slices.ContainsFunc(told, func(o notify.Item) bool { return o.Kind == kind && o.Subject == i.Name })

@@ -27,7 +27,7 @@ func (pl *Planner) MoveGaps(ctx context.Context, name string, query url.Values) 
 	}
 	trial := *s
 	trial.VMs = slices.Clone(s.VMs)
-	trial.VMs[slices.IndexFunc(s.VMs, func(w client.VM) bool { return w.Name == v.Name })].Move = &client.Move{Role: q.Role, To: q.To, From: q.From}
+	trial.VMs[slices.IndexFunc(s.VMs, func(w registry.VM) bool { return w.Name == v.Name })].Move = &client.Move{Role: q.Role, To: q.To, From: q.From}
 	return pl.gaps(&trial, func(in cluster.Instance) bool { return in.VM == v.Name })
 }
 

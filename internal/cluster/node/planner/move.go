@@ -20,7 +20,7 @@ import (
 const moveTime = 15 * time.Minute
 
 // checkMove refuses a move that cannot be made now. A primary that is starting or taking over is moved once it runs.
-func (pl *Planner) checkMove(s *registry.Snapshot, v client.VM, q client.MoveRequest) error {
+func (pl *Planner) checkMove(s *registry.Snapshot, v registry.VM, q client.MoveRequest) error {
 	in := observe.InstanceOf(s, v)
 	to, known := s.Node(q.To)
 	_, up := s.Alive[q.To]

@@ -14,7 +14,6 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 )
 
 // Mover runs the tasks that move a copy of a VM. Such a task writes its order into VM.Move, which the planners of all releases
@@ -31,7 +30,7 @@ func NewMover(pl *Planner, rn *tasks.Runner) *Mover {
 }
 
 // Move begins a move, which replaces an earlier one.
-func (mv *Mover) Move(ctx context.Context, name string, q client.MoveRequest) (v client.VM, err error) {
+func (mv *Mover) Move(ctx context.Context, name string, q client.MoveRequest) (v registry.VM, err error) {
 	rc := mv.planner.records
 	w := &moving{rc, name, client.Move{Role: q.Role, To: q.To, From: q.From, Since: time.Now().Unix()}}
 	accept := func(ctx context.Context, r *tasks.Run) error {
@@ -60,8 +59,8 @@ func (mv *Mover) Move(ctx context.Context, name string, q client.MoveRequest) (v
 }
 
 // spaceForMove returns the bytes that a VM's replicated disks will take on a host. The planner itself accounts for memory.
-func spaceForMove(s *registry.Snapshot, v client.VM, to string) uint64 {
-	used := func(host string) uint64 { return s.Storage[host].VMs[v.Name].Used(specs.ReplicatedDisks(v.Spec)) }
+func spaceForMove(s *registry.Snapshot, v registry.VM, to string) uint64 {
+	used := func(host string) uint64 { return s.Storage[host].VMs[v.Name].Used(v.Spec.ReplicatedDisks()) }
 	if s.Copies[v.Name][to].Alive {
 		return 0
 	}
@@ -76,7 +75,7 @@ type moving struct {
 }
 
 // ordered reports whether the VM's order is this one, or a repetition of it.
-func (w *moving) ordered(v client.VM) bool {
+func (w *moving) ordered(v registry.VM) bool {
 	return v.Move != nil && v.Move.Role == w.Move.Role && v.Move.To == w.Move.To && v.Move.Since >= w.Move.Since
 }
 

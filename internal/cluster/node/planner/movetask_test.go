@@ -26,7 +26,7 @@ func TestCrashWhileAcceptingMove(t *testing.T) {
 				return nil
 			})
 			w := moving{VM: "db", Move: client.Move{Role: observe.RolePrimary, To: "b", Since: time.Now().Unix()}}
-			v := client.VM{Name: "db", Power: true, Revision: 1}
+			v := registry.VM{Name: "db", Power: true, Revision: 1}
 			if stored {
 				v.Move = &w.Move
 			}

@@ -5,7 +5,6 @@ package planner
 import (
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
@@ -15,7 +14,7 @@ import (
 // All requests for that revision share them, so they are never modified.
 type neighbours struct {
 	revision  int64
-	records   *client.VM // the first in the list, which tells two snapshots with the same revision apart
+	records   *registry.VM // the first in the list, which tells two snapshots with the same revision apart
 	desired   []cluster.VM
 	instances []cluster.Instance
 	groups    map[string][]int // indexes of the members
@@ -49,7 +48,7 @@ func (pl *Planner) neighboursIn(s *registry.Snapshot) *neighbours {
 }
 
 // add adds the VMs on which the status of v may depend. Those are the members of its groups, or all if a host may be overfull.
-func (n *neighbours) add(v client.VM, d *cluster.Desired, o *cluster.Observed) {
+func (n *neighbours) add(v registry.VM, d *cluster.Desired, o *cluster.Observed) {
 	var relevant []int
 	if slices.ContainsFunc(o.Hosts, func(h cluster.Host) bool { return n.booked[h.Name] > h.Memory }) {
 		for i := range n.desired {

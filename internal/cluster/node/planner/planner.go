@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
@@ -18,8 +17,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
-	"tandem/internal/host/site"
 )
 
 // Planner gives the records to package cluster, and follows the moves that operators ask for.
@@ -63,13 +60,13 @@ func (pl *Planner) Plan(s *registry.Snapshot, now time.Time, inProgress map[stri
 }
 
 // PlanWithout is Plan without some VMs, which must be dormant. That changes nothing for the hosts and for the other VMs.
-func (pl *Planner) PlanWithout(s *registry.Snapshot, now time.Time, inProgress map[string]observe.Doing, skip func(*client.VM) bool) (cluster.Decision, cluster.Observed, error) {
+func (pl *Planner) PlanWithout(s *registry.Snapshot, now time.Time, inProgress map[string]observe.Doing, skip func(*registry.VM) bool) (cluster.Decision, cluster.Observed, error) {
 	desired, observed := pl.observeSome(s, without(s.VMs, skip), judge.SurveyOf(s, now), now, inProgress)
 	d, err := cluster.Plan(desired, observed)
 	return d, observed, err
 }
 
-func without(all []client.VM, skip func(*client.VM) bool) (rest []client.VM) {
+func without(all []registry.VM, skip func(*registry.VM) bool) (rest []registry.VM) {
 	for at := range all {
 		if !skip(&all[at]) {
 			rest = append(rest, all[at])
@@ -84,18 +81,14 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, inProgress map[s
 }
 
 // observeSome is observe for the hosts and some of the VMs.
-func (pl *Planner) observeSome(s *registry.Snapshot, vms []client.VM, survey judge.Survey, now time.Time, inProgress map[string]observe.Doing) (d cluster.Desired, o cluster.Observed) {
+func (pl *Planner) observeSome(s *registry.Snapshot, vms []registry.VM, survey judge.Survey, now time.Time, inProgress map[string]observe.Doing) (d cluster.Desired, o cluster.Observed) {
 	pl.mu.Lock()
 	defer pl.mu.Unlock()
 	votes := pl.records.Votes()
 	d.Policy, o.Now = cluster.DefaultPolicy(), observe.Ticks(now)
 	for _, h := range s.Nodes {
 		if !h.Witness {
-			host := observe.HostOf(h, s.Alive, pl.seen[h.Name])
-			if st, keeps := s.Storage[h.Name]; keeps {
-				host.Space, host.Labels = observe.Bounded(st.Free), append(slices.Clone(host.Labels), specs.ReplicatedLabel)
-			}
-			o.Hosts = append(o.Hosts, host)
+			o.Hosts = append(o.Hosts, observe.HostOf(s, h, pl.seen[h.Name]))
 		}
 	}
 	d.VMs, o.VMs = make([]cluster.VM, 0, len(vms)), make([]cluster.Instance, 0, len(vms))
@@ -134,38 +127,35 @@ func (pl *Planner) observeSome(s *registry.Snapshot, vms []client.VM, survey jud
 	return d, o
 }
 
-// avoidLackingHosts keeps new copies away from hosts that can't run them, by a label that only the
+// avoidLackingHosts keeps new copies away from hosts that can't run them, by a feature that only the
 // other hosts have.
 func avoidLackingHosts(s *registry.Snapshot, vms []cluster.VM, hosts []cluster.Host) {
-	for j := range hosts {
-		hosts[j].Labels = slices.Clip(hosts[j].Labels) // they may be those of a record
-	}
 	for i, vm := range vms {
 		lacks := func(h cluster.Host) bool { return s.Alive[h.Name].Lacks[vm.Name] != "" }
 		if !slices.ContainsFunc(hosts, lacks) {
 			continue
 		}
-		label := "can run " + vm.Name
-		vms[i].Labels = append(slices.Clone(vm.Labels), label)
+		feature := cluster.Feature{Kind: cluster.CanRun, Name: vm.Name}
+		vms[i].Needs = append(vm.Needs, feature)
 		for j, h := range hosts {
 			if !lacks(h) {
-				hosts[j].Labels = append(h.Labels, label)
+				hosts[j].Features = append(h.Features, feature)
 			}
 		}
 	}
 }
 
 // PlanNew plans as if a VM that is not in the records yet were to start.
-func (pl *Planner) PlanNew(trial *registry.Snapshot, v client.VM) (cluster.Decision, cluster.Observed, error) {
+func (pl *Planner) PlanNew(trial *registry.Snapshot, v registry.VM) (cluster.Decision, cluster.Observed, error) {
 	desired, observed := pl.observe(trial, time.Now(), nil)
 	for i := range desired.VMs {
 		desired.VMs[i].Order = 0 // the question is where it starts, and not when
 	}
-	if len(specs.ReplicatedDisks(v.Spec)) > 0 { // they can be made on any host that has the space
+	if len(v.Spec.ReplicatedDisks()) > 0 { // they can be made on any host that has the space
 		observed.VMs = slices.DeleteFunc(observed.VMs, func(in cluster.Instance) bool { return in.VM == v.Name })
 		i := slices.IndexFunc(desired.VMs, func(d cluster.VM) bool { return d.Name == v.Name })
 		desired.VMs[i].Space = 1
-		if pins := v.Spec.Pins; pins != nil && site.IsReplicated(v.Spec.Disks[0].Address()) {
+		if pins := v.Spec.Pins; pins != nil && v.Spec.Disks[0].IsReplicated() {
 			desired.VMs[i].Space += observe.Bounded(pins.DiskUsed)
 		}
 	}

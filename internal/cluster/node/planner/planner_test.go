@@ -17,6 +17,7 @@ import (
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
@@ -29,11 +30,11 @@ func TestGuestsOfAHost(t *testing.T) {
 		avx512 bool
 		on     []string
 	}{{"", false, []string{"arm", "new", "old", "wide"}}, {"amd64", false, []string{"new", "wide"}}, {"amd64", true, []string{"wide"}}, {"", true, []string{"wide"}}} {
-		vm := observe.DesiredOf(client.VM{Spec: client.Spec{Arch: c.arch, AVX512: c.avx512, Labels: []string{"ssd"}}})
+		vm := observe.DesiredOf(registry.VM{Spec: vmspec.Parse(client.Spec{Arch: c.arch, AVX512: c.avx512, Labels: []string{"ssd"}})})
 		var on []string
 		for _, name := range []string{"arm", "new", "old", "wide"} {
-			h := observe.HostOf(client.Node{Name: name, Labels: []string{"ssd"}}, alive, observe.HostSeen{})
-			if !slices.ContainsFunc(vm.Labels, func(l string) bool { return !slices.Contains(h.Labels, l) }) {
+			h := observe.HostOf(&registry.Snapshot{Alive: alive}, client.Node{Name: name, Labels: []string{"ssd"}}, observe.HostSeen{})
+			if !slices.ContainsFunc(vm.Needs, func(f cluster.Feature) bool { return !slices.Contains(h.Features, f) }) {
 				on = append(on, name)
 			}
 		}
@@ -159,7 +160,7 @@ func TestLackingHostIsAvoided(t *testing.T) {
 	lacking := alive
 	lacking.Lacks = map[string]string{"vm": "it lacks the kernel"}
 	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b"}}, Alive: map[string]registry.Alive{"a": lacking, "b": alive},
-		VMs: []client.VM{{Name: "vm", Revision: 1, Asked: 1, Power: true, Spec: client.Spec{CPUs: 1, Memory: 64 << 20, Host: "a"}}}}
+		VMs: []registry.VM{{Name: "vm", Revision: 1, Asked: 1, Power: true, Spec: vmspec.Parse(client.Spec{CPUs: 1, Memory: 64 << 20, Host: "a"})}}}
 	d, _, err := newPlanner(t).Plan(s, time.Now(), nil)
 	if err != nil || len(d.Actions) != 1 || d.Actions[0].Kind != cluster.StartPrimary || d.Actions[0].To != "b" {
 		t.Errorf("%v, %v; want a start on b", d.Actions, err)

@@ -5,7 +5,6 @@ package planner
 import (
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/registry"
@@ -20,8 +19,8 @@ type VMPlan struct {
 
 // PlanVM returns what Plan would say about one VM. It plans the whole cluster only if that VM needs an action.
 // The survey must be of the same records and the same time.
-func (pl *Planner) PlanVM(s *registry.Snapshot, survey judge.Survey, v client.VM, now time.Time) (VMPlan, error) {
-	desired, observed := pl.observeSome(s, []client.VM{v}, survey, now, nil)
+func (pl *Planner) PlanVM(s *registry.Snapshot, survey judge.Survey, v registry.VM, now time.Time) (VMPlan, error) {
+	desired, observed := pl.observeSome(s, []registry.VM{v}, survey, now, nil)
 	var plan VMPlan
 	if len(observed.VMs) > 0 {
 		plan.Instance = new(observed.VMs[0])

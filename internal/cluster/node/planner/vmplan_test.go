@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
@@ -100,7 +99,7 @@ func TestPlanWithoutDormantVMs(t *testing.T) {
 		t.Fatal(err)
 	}
 	want.VMs = slices.Delete(want.VMs, 1, 4)
-	got, _, err := pl.PlanWithout(s, now, nil, func(v *client.VM) bool { return observe.IsDormant(s, v) })
+	got, _, err := pl.PlanWithout(s, now, nil, func(v *registry.VM) bool { return observe.IsDormant(s, v) })
 	if err != nil || len(got.Actions) == 0 || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v and %v, want %+v", got, err, want)
 	}

@@ -67,7 +67,7 @@ func (m *Manager) isOff(vm string) bool {
 }
 
 // runningVMs lists the VMs that have to be shut down.
-func (m *Manager) runningVMs(ctx context.Context) (vms []client.VM) {
+func (m *Manager) runningVMs(ctx context.Context) (vms []registry.VM) {
 	if _, s, err := m.records.Load(ctx); err == nil {
 		for _, v := range s.VMs {
 			if v.Power && slices.ContainsFunc(new(observe.InstanceOf(s, v)).Copies(), observe.IsThere) && observe.IsOn(s, v) {
@@ -87,7 +87,7 @@ func (m *Manager) runningVMs(ctx context.Context) (vms []client.VM) {
 
 // noteShutdown returns a change that adds VMs to the record of the shutdown. It keeps the VMs that are already there, because
 // both servers of one UPS may run the command.
-func (m *Manager) noteShutdown(vms []client.VM, boots map[string]string, by string) func(context.Context, *etcd.Client, *registry.Snapshot) error {
+func (m *Manager) noteShutdown(vms []registry.VM, boots map[string]string, by string) func(context.Context, *etcd.Client, *registry.Snapshot) error {
 	return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 		next := &registry.Shutdown{By: by, Boots: boots}
 		if was := s.Shutdown; was != nil {

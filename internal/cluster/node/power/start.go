@@ -106,7 +106,7 @@ func (m *Manager) StartAfterShutdown(ctx context.Context, c *etcd.Client, s *reg
 
 // nextGroup returns either the VMs to start now, or the next record. The record names a group as awaited before any of its VMs
 // starts, so that no server, and no daemon after a crash, can find the group started and not awaited.
-func nextGroup(s *registry.Snapshot, isUp func(vm string) bool, now time.Time) (group []client.VM, next *registry.Shutdown, due bool) {
+func nextGroup(s *registry.Snapshot, isUp func(vm string) bool, now time.Time) (group []registry.VM, next *registry.Shutdown, due bool) {
 	r := s.Shutdown
 	if r == nil || underWay(s) {
 		return nil, nil, false

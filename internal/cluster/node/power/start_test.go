@@ -9,6 +9,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
@@ -18,7 +19,7 @@ func shutDownCluster() *registry.Snapshot {
 		Claims: map[string]registry.Claim{}, States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{},
 		Shutdown: &registry.Shutdown{Boots: map[string]string{"a": "1", "b": "1"}}}
 	for name, order := range map[string]int{"db": -1, "web": 2, "shop": 2} {
-		s.VMs = append(s.VMs, client.VM{Name: name, Power: true, Asked: 1, Spec: client.Spec{StartOrder: order}})
+		s.VMs = append(s.VMs, registry.VM{Name: name, Power: true, Asked: 1, Spec: vmspec.Parse(client.Spec{StartOrder: order})})
 		s.Claims[name], s.States[name] = registry.Claim{Epoch: 1, Owner: "p", Node: "a"}, registry.State{Revision: 1}
 		s.Copies[name] = map[string]registry.Copy{"a": {Token: "p", End: control.EndOff}}
 		s.Shutdown.VMs = append(s.Shutdown.VMs, registry.ShutDownVM{Name: name, Asked: 1})
@@ -37,7 +38,7 @@ func settle(s *registry.Snapshot, up bool, now time.Time) (started []string) {
 			s.Shutdown = next
 		default:
 			started = append(started, group[0].Name)
-			s.VMs[slices.IndexFunc(s.VMs, func(v client.VM) bool { return v.Name == group[0].Name })].Asked++
+			s.VMs[slices.IndexFunc(s.VMs, func(v registry.VM) bool { return v.Name == group[0].Name })].Asked++
 		}
 	}
 }

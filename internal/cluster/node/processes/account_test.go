@@ -13,6 +13,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // TestAccount shows what a process that runs as the account of replicas reaches of the
@@ -58,7 +59,7 @@ func TestAccount(t *testing.T) {
 	cmd := exec.Command("/bin/sh", "-c", script)
 	cmd.Env = append(os.Environ(), "STATE="+state, "RUN="+run)
 	cmd.Dir = "/"
-	cmd.SysProcAttr = a.Attributes(nil, client.Spec{})
+	cmd.SysProcAttr = a.Attributes(nil, vmspec.Parse(client.Spec{}))
 	if out, err := cmd.CombinedOutput(); err != nil || len(bytes.TrimSpace(out)) > 0 {
 		t.Errorf("%v\n%s", err, out)
 	}

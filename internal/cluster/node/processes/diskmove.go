@@ -8,10 +8,10 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/observe"
-	"tandem/internal/cluster/specs"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/core/replica/report"
 	"tandem/internal/host/control"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // FinishDiskMoves completes the moves of disks that the primaries on this host have copied.
@@ -37,17 +37,16 @@ func (ex *Executor) FinishDiskMoves(ctx context.Context) {
 }
 
 func (ex *Executor) finishDiskMove(ctx context.Context, vm string, c *control.Client, m *client.DiskMove) error {
-	_, err := ex.records.Edit(ctx, vm, func(v *client.VM) {
-		s := &v.Spec
-		if m.Slot < len(s.Disks) && s.Disks[m.Slot].Address() != m.To {
-			v.NoteDiskChange(client.DiskChange{At: time.Now().UTC(), Slot: m.Slot, Old: s.Disks[m.Slot].Address(), New: m.To})
+	_, err := ex.records.Edit(ctx, vm, func(v *registry.VM) {
+		old, moved := v.Spec.Disk(m.Slot), volume.Parse(m.To)
+		if m.Slot >= len(v.Spec.Disks) || old.Address() == m.To {
+			return
 		}
-		switch {
-		case m.Slot >= len(s.Disks):
-		case site.IsReplicated(m.To) || site.IsReplicated(s.Disks[m.Slot].Address()): // the old options are those of another kind of disk
-			specs.PutDisk(s, m.Slot, client.Disk(m.To), m.Size)
-		default:
-			s.Disks[m.Slot] = s.Disks[m.Slot].At(m.To)
+		v.NoteDiskChange(client.DiskChange{At: time.Now().UTC(), Slot: m.Slot, Old: old.Address(), New: m.To})
+		if moved.IsReplicated() || old.IsReplicated() { // the old options are those of another kind of disk
+			v.Spec.PutDisk(m.Slot, moved, m.Size)
+		} else {
+			v.Spec.PutDisk(m.Slot, old.At(moved.Volume()), old.Size)
 		}
 	})
 	if err != nil {

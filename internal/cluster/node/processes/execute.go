@@ -160,7 +160,7 @@ func (ex *Executor) UpdateStates(ctx context.Context, c *etcd.Client, s *registr
 }
 
 // nextState returns the new State of a VM and what has happened, or no text.
-func (ex *Executor) nextState(s *registry.Snapshot, v client.VM, st registry.State, p *process) (registry.State, string) {
+func (ex *Executor) nextState(s *registry.Snapshot, v registry.VM, st registry.State, p *process) (registry.State, string) {
 	cl := s.Claims[v.Name]
 	switch {
 	case p.Role == observe.RolePrimary && !p.alive && !p.failed && p.Epoch == st.Epoch && !isOutdated(p, cl) && p.result.End != control.EndOff && p.ended.Sub(p.Began) < brief:
@@ -319,12 +319,12 @@ func (ex *Executor) handedOver(a cluster.Action) bool {
 func NewToken() string { return rand.Text() }
 
 // startPrimary starts the copy that claims the next epoch. It writes the State first, which only one of two hosts can do.
-func (ex *Executor) startPrimary(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a cluster.Action, v client.VM) error {
+func (ex *Executor) startPrimary(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a cluster.Action, v registry.VM) error {
 	if err := ex.makeRoom(s, v.Name); err != nil {
 		return err
 	}
 	st := s.States[v.Name]
-	st.Epoch, st.Revision, st.Version = uint64(a.Epoch)+1, int64(a.Revision), specs.VersionFor(v.Spec, uint32(a.Version))
+	st.Epoch, st.Revision, st.Version = uint64(a.Epoch)+1, int64(a.Revision), uint32(a.Version)
 	v.Spec.CPUModel = observe.CPUModelFor(s, v, ex.records.Self())
 	st.CPUs, st.Memory, st.CPUModel = v.Spec.CPUs, v.Spec.Memory, v.Spec.CPUModel
 	st.StartedOn, st.StartedIn, st.StartedAt = ex.records.Self(), ex.local.Boot, time.Now().Unix()
@@ -348,8 +348,8 @@ func (ex *Executor) startPrimary(ctx context.Context, c *etcd.Client, s *registr
 		ex.records.Event(ctx, c, v.Name, "trouble", st.Epoch, "the VM boots from its disks instead of resuming, because it starts on %s and the memory of the snapshot %s is on %s", ex.records.Self(), snap, at)
 	}
 	err := ex.table.start(ctx, c, v, p, more...)
-	if s.Fillings[v.Name].Whole { // it counts for one start, and no more in the next epoch
-		_ = c.SaveFilling(ctx, s, v.Name, nil)
+	if s.Provisionings[v.Name].Whole { // it counts for one start, and no more in the next epoch
+		_ = c.SaveSide[registry.Provisioning](ctx, s, v, nil)
 	}
 	if err != nil && ex.table.procs[v.Name] != p { // not even begun: nothing will end and tell
 		blame(&st, ex.records.Self())
@@ -390,7 +390,7 @@ func isOutdated(p *process, cl registry.Claim) bool {
 
 // deleteVM removes a VM from the records. Without proof that its copies have ended, it first claims the next epoch, so that
 // none of them can continue. The claim stays.
-func (ex *Executor) deleteVM(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a cluster.Action, v client.VM) error {
+func (ex *Executor) deleteVM(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a cluster.Action, v registry.VM) error {
 	if a.Evidence != cluster.ProvenDead {
 		if err := c.TakeEpoch(ctx, v.Name, uint64(a.Epoch)+1, NewToken()); err != nil {
 			return err
@@ -425,12 +425,12 @@ func (ex *Executor) FollowOrders(ctx context.Context, c *etcd.Client, s *registr
 }
 
 // ordered reports whether a host should start the backup of a VM. A VM that is switched off may still have an old order.
-func ordered(s *registry.Snapshot, v client.VM, host string) bool {
+func ordered(s *registry.Snapshot, v registry.VM, host string) bool {
 	b, stands := observe.OrderOn(s, v.Name, host)
 	return stands && v.Power && !b.Reached && !s.Claims[v.Name].Names(b.Token) && s.Copies[v.Name][host].Token != b.Token
 }
 
-func (ex *Executor) startBackup(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, b registry.Backup) error {
+func (ex *Executor) startBackup(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM, b registry.Backup) error {
 	if last := ex.table.procs[v.Name]; last != nil && last.alive && last.remains.conn != nil && !last.stale.IsZero() {
 		return etcd.ErrChanged // it may be passing frames on, or leaving its memory; endStale sets the limit
 	}

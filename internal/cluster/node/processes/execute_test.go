@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/observe"
@@ -29,7 +28,7 @@ func TestOrdered(t *testing.T) {
 		if c.begun {
 			s.Copies["vm"]["b"] = registry.Copy{Token: "B"}
 		}
-		if got := ordered(s, client.VM{Name: "vm", Power: c.power}, c.host); got != c.want {
+		if got := ordered(s, registry.VM{Name: "vm", Power: c.power}, c.host); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

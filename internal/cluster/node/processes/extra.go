@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/vmspec"
@@ -26,7 +25,7 @@ func (tb *Table) startExtra(cmd *exec.Cmd, user *local.Account, name string, mem
 		tb.local.Log.Warn("cannot limit the memory of a process, so it runs without a limit", "name", name, "err", err)
 	}
 	defer group.Close()
-	cmd.SysProcAttr = user.Attributes(group, client.Spec{Engine: engine})
+	cmd.SysProcAttr = user.Attributes(group, vmspec.Spec{Engine: engine})
 	if err := cmd.Start(); err != nil {
 		tb.limits.remove(name)
 		return err

@@ -7,11 +7,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 	"tandem/internal/host/nic"
 )
@@ -39,7 +36,7 @@ func (tb *Table) passRoute(p *process, status control.Status) {
 		return
 	}
 	v, _ := tb.records.Newest().VM(p.VM)
-	if cfg, routed := vmspec.Route(v.Spec); routed && cfg.String() != status.Route {
+	if cfg, routed := v.Spec.Route(); routed && cfg.String() != status.Route {
 		if err := p.client.Do(control.SetRoute{Settings: cfg.String()}); err != nil {
 			tb.local.Log.Debug("cannot change a copy's routed card yet", "vm", p.VM, "err", err)
 		}
@@ -69,7 +66,7 @@ func (tb *Table) Packets() map[string]registry.Packets {
 // other stays away from them.
 func (tb *Table) Sources() []netip.Addr {
 	vms := tb.records.Newest().VMs
-	if !slices.ContainsFunc(vms, func(v client.VM) bool { return len(v.Spec.Allow) > 0 || specs.HasCard(v.Spec, nic.KindPrivate) }) {
+	if !slices.ContainsFunc(vms, func(v registry.VM) bool { return len(v.Spec.Rules()) > 0 || v.Spec.HasCard(nic.KindPrivate) }) {
 		return nil
 	}
 	addresses, err := net.InterfaceAddrs()
@@ -80,10 +77,10 @@ func (tb *Table) Sources() []netip.Addr {
 }
 
 // sourcesAmong leaves out the guests' addresses, which a provider's agent may have added to a device.
-func sourcesAmong(addresses []net.Addr, vms []client.VM) (list []netip.Addr) {
+func sourcesAmong(addresses []net.Addr, vms []registry.VM) (list []netip.Addr) {
 	var guests []netip.Prefix
 	for _, v := range vms {
-		card, _ := vmspec.Route(v.Spec)
+		card, _ := v.Spec.Route()
 		guests = append(guests, card.Ranges()...)
 	}
 	for _, a := range addresses {

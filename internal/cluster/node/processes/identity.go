@@ -9,16 +9,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tandem/client"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/specs"
-	"tandem/internal/host/nbd"
-	"tandem/internal/host/site"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/confine"
 	"tandem/internal/services/netswitch"
 )
 
 // equip gives a replica that is about to start its files and its key, and returns the user that the replica runs as.
-func (tb *Table) equip(p *process, spec client.Spec) (*local.Account, error) {
+func (tb *Table) equip(p *process, spec vmspec.Spec) (*local.Account, error) {
 	lh := tb.local
 	user := tb.accountFor(p.VM, spec)
 	err := errors.Join(user.Give(p.dir), user.GiveFile(lh.ConsoleFile(p.VM)), lh.MakeSnapshotDir(p.VM), lh.MakeDiskDirFor(p.VM, spec))
@@ -36,16 +34,16 @@ func (tb *Table) hasEmbeddedEtcd() bool {
 	return set != nil && set.Embedded
 }
 
-func (tb *Table) giveDisks(user *local.Account, vm string, spec client.Spec) error {
+func (tb *Table) giveDisks(user *local.Account, vm string, spec vmspec.Spec) error {
 	err := tb.local.OnDrive(func() error { return user.TakeDisks(string(tb.local.DiskDir(vm))) })
-	if errors.Is(err, local.ErrDriveHangs) && len(specs.ReplicatedDisks(spec)) == 0 {
+	if errors.Is(err, local.ErrDriveHangs) && len(spec.ReplicatedDisks()) == 0 {
 		return nil
 	}
 	return err
 }
 
 // accountFor returns a VM's own account, unless the VM needs a file that the operator has given only to the shared one.
-func (tb *Table) accountFor(vm string, spec client.Spec) *local.Account {
+func (tb *Table) accountFor(vm string, spec vmspec.Spec) *local.Account {
 	shared, own := tb.local.Account, tb.local.AccountFor(vm)
 	if own == shared {
 		return shared
@@ -60,18 +58,20 @@ func (tb *Table) accountFor(vm string, spec client.Spec) *local.Account {
 }
 
 // operatorsFiles returns the files of this host that a spec names, each with the access that a replica needs.
-func operatorsFiles(s client.Spec) map[string]uint32 {
+func operatorsFiles(s vmspec.Spec) map[string]uint32 {
 	files := map[string]uint32{s.Kernel: unix.R_OK, s.Initrd: unix.R_OK, s.Firmware: unix.R_OK}
-	dirs := []string{s.Image}
+	var disks confine.Needs
 	for _, d := range s.Disks {
-		if device, ok := site.Device(d.Address()); ok {
-			files[device] = unix.R_OK | unix.W_OK
-		} else if nbd.IsURL(d.Address()) {
-			certificates, socket, _ := nbd.Opens(d.Address())
-			dirs, files[socket] = append(dirs, certificates), unix.W_OK
-		}
+		d.Volume().Need(&disks)
 	}
-	for _, card := range specs.CardsOf(client.VM{Spec: s}) {
+	for _, device := range disks.Devices {
+		files[device] = unix.R_OK | unix.W_OK
+	}
+	for _, socket := range disks.Sockets {
+		files[socket] = unix.W_OK
+	}
+	dirs := append(disks.Read, s.Image)
+	for _, card := range s.Cards {
 		if at, ok := card.Switch(); ok {
 			certificates, network, address := netswitch.Opens(at)
 			dirs = append(dirs, certificates)

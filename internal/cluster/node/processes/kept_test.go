@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tandem/client"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/observe"
@@ -98,19 +97,19 @@ func TestKeptMemoryIsForBackups(t *testing.T) {
 func TestFreeKept(t *testing.T) {
 	const size = 1 << 30
 	for name, c := range map[string]struct {
-		vm    client.VM
+		vm    registry.VM
 		free  int64
 		stays bool
 	}{
-		"a backup may come":  {client.VM{Name: "db", Made: keptMade, Power: true, FT: true}, size, true},
-		"the room is needed": {client.VM{Name: "db", Made: keptMade, Power: true, FT: true}, size - 1, false},
-		"the VM is off":      {client.VM{Name: "db", Made: keptMade, FT: true}, size, false},
-		"it needs no backup": {client.VM{Name: "db", Made: keptMade, Power: true}, size, false},
-		"it was made again":  {client.VM{Name: "db", Made: keptMade.Add(1), Power: true, FT: true}, size, false},
-		"it was deleted":     {client.VM{Name: "web"}, size, false},
+		"a backup may come":  {registry.VM{Name: "db", Made: keptMade, Power: true, FT: true}, size, true},
+		"the room is needed": {registry.VM{Name: "db", Made: keptMade, Power: true, FT: true}, size - 1, false},
+		"the VM is off":      {registry.VM{Name: "db", Made: keptMade, FT: true}, size, false},
+		"it needs no backup": {registry.VM{Name: "db", Made: keptMade, Power: true}, size, false},
+		"it was made again":  {registry.VM{Name: "db", Made: keptMade.Add(1), Power: true, FT: true}, size, false},
+		"it was deleted":     {registry.VM{Name: "web"}, size, false},
 	} {
 		tb, patience := tableWithKept(t), time.Minute
-		tb.freeKeptMemory(&registry.Snapshot{VMs: []client.VM{c.vm}, States: map[string]registry.State{"db": {Memory: size}}}, c.free)
+		tb.freeKeptMemory(&registry.Snapshot{VMs: []registry.VM{c.vm}, States: map[string]registry.State{"db": {Memory: size}}}, c.free)
 		if c.stays {
 			patience = 100 * time.Millisecond
 		}

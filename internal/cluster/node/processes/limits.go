@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/vmspec"
 )
@@ -80,7 +79,7 @@ func findLimits(own, mount string) (limits, error) {
 }
 
 // memoryOf returns the memory that open is given for a copy of a VM.
-func memoryOf(spec client.Spec) int64 {
+func memoryOf(spec vmspec.Spec) int64 {
 	if spec.Engine == vmspec.EngineKVM {
 		return spec.Memory + checkpointMemory
 	}

@@ -11,6 +11,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/vmspec"
 )
 
 // tree is a folder like the kernel's: the group of a service with its daemon in it.
@@ -92,12 +93,12 @@ func TestStartInGroup(t *testing.T) {
 	}
 	defer f.Close()
 	cmd := exec.Command("/bin/cat", "/proc/self/cgroup")
-	cmd.SysProcAttr = (*local.Account)(nil).Attributes(f, client.Spec{})
+	cmd.SysProcAttr = (*local.Account)(nil).Attributes(f, vmspec.Parse(client.Spec{}))
 	out, err := cmd.Output()
 	if err != nil || !strings.Contains(string(out), "0::/tandem-test\n") {
 		t.Fatalf("%s %v", out, err)
 	}
-	if (*local.Account)(nil).Attributes(nil, client.Spec{}).UseCgroupFD {
+	if (*local.Account)(nil).Attributes(nil, vmspec.Parse(client.Spec{})).UseCgroupFD {
 		t.Error("a group without a group")
 	}
 }

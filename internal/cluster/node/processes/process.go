@@ -22,7 +22,6 @@ import (
 	"syscall"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/base/release"
 	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/etcd"
@@ -281,7 +280,7 @@ func (p *process) copyRecord() registry.Copy {
 }
 
 // start starts a replica. The registry knows of it before it runs.
-func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *process, more ...string) error {
+func (tb *Table) start(ctx context.Context, c *etcd.Client, vm registry.VM, p *process, more ...string) error {
 	p.VM, p.dir, p.Began, p.alive = vm.Name, tb.local.Folder(vm.Name), time.Now(), true
 	p.Release, p.Watched = release.Current, true
 	p.notes = filepath.Join(tb.local.Run, local.NotesDir, vm.Name)
@@ -290,8 +289,8 @@ func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *pro
 		return err
 	}
 	p.Round, p.Made = secrets.Round, vm.Made
-	p.Rehearses, p.heard, p.Timeout = true, p.Began, vmspec.TimersOf(vm.Spec).Timeout
-	p.urgent = new(vmspec.TimersOf(vm.Spec).Urgent)
+	p.Rehearses, p.heard, p.Timeout = true, p.Began, vm.Spec.Timers().Timeout
+	p.urgent = new(vm.Spec.Timers().Urgent)
 	if last := tb.procs[vm.Name]; last != nil {
 		p.survived = last.survived
 	}
@@ -310,7 +309,7 @@ func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *pro
 	tb.mu.Lock()
 	tb.procs[vm.Name] = p
 	tb.mu.Unlock()
-	if err := p.run(tb, vmspec.WithUUID(vm), kept, more); err != nil {
+	if err := p.run(tb, vm.WithUUID(), kept, more); err != nil {
 		tb.mu.Lock()
 		p.alive, p.ended, p.result = false, time.Now(), control.Result{End: control.EndFailed, Why: err.Error()}
 		tb.mu.Unlock()
@@ -334,7 +333,7 @@ func (p *process) prepare(s registry.Secrets) error {
 func (p *process) forget() error { return errors.Join(os.RemoveAll(p.dir), os.RemoveAll(p.notes)) }
 
 // run starts the process, in a session of its own: it outlives the daemon.
-func (p *process) run(tb *Table, spec client.Spec, kept *os.File, more []string) error {
+func (p *process) run(tb *Table, spec vmspec.Spec, kept *os.File, more []string) error {
 	log, err := os.Create(p.file("log"))
 	if err != nil {
 		return err

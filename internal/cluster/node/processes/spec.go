@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"tandem/client"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/vmspec"
 )
 
 // specFile is the file in a replica's directory that holds the VM's settings.
@@ -19,9 +19,11 @@ const specFile = "spec.json"
 
 // replicaCommand writes the VM's settings to a file, and returns the command that starts a replica
 // with them. Its flags say only where the replica finds things on this host.
-func (tb *Table) replicaCommand(p *process, s client.Spec, more []string) (*exec.Cmd, error) {
-	s.Allow = observe.RulesOf(tb.records.Newest(), p.VM, s)
-	if err := local.SaveJSON(p.file(specFile), tb.localSpec(s)); err != nil {
+func (tb *Table) replicaCommand(p *process, s vmspec.Spec, more []string) (*exec.Cmd, error) {
+	text := tb.localSpec(s).Text()
+	text.Allow = observe.RulesOf(tb.records.Newest(), p.VM, s)
+	text.Network = cmp.Or(text.Network, "none") // a replica's default is user, which a cluster's VM can't have
+	if err := local.SaveJSON(p.file(specFile), text); err != nil {
 		return nil, err
 	}
 	program, err := tb.local.OwnProgram()
@@ -46,12 +48,11 @@ func (tb *Table) replicaCommand(p *process, s client.Spec, more []string) (*exec
 }
 
 // localSpec returns s with the paths that its boot files have on this host.
-func (tb *Table) localSpec(s client.Spec) client.Spec {
+func (tb *Table) localSpec(s vmspec.Spec) vmspec.Spec {
 	s = tb.cache.PinnedSpec(s)
 	if s.Image != "" && !strings.ContainsRune(s.Image, '/') {
 		s.Image = filepath.Join(tb.local.Images, s.Image)
 	}
-	s.Network = cmp.Or(s.Network, "none") // a replica's default is user, which a cluster's VM can't have
-	s.Target = min(s.Target, s.Memory)    // it may have been set while the VM still ran with more memory
+	s.Target = min(s.Target, s.Memory) // it may have been set while the VM still ran with more memory
 	return s
 }

@@ -26,13 +26,6 @@ import (
 	"tandem/internal/cluster/vmspec"
 )
 
-// A VM that was created through the API without a network gets none, and not the replica's default.
-func TestNoNetworkByDefault(t *testing.T) {
-	if got := new(Table).localSpec(client.Spec{}).Network; got != "none" {
-		t.Errorf("the replica gets the network %q", got)
-	}
-}
-
 // FuzzCreate shows that a body is refused, or describes a VM whose name can be that of a
 // folder and whose settings a replica accepts.
 func FuzzCreate(f *testing.F) {
@@ -42,27 +35,28 @@ func FuzzCreate(f *testing.F) {
 	tb := &Table{local: lh, cache: bootfiles.NewCache(lh, nil, nil, nil)}
 	f.Fuzz(func(t *testing.T, body string) {
 		q, err := api.Read[client.CreateRequest](httptest.NewRequest(http.MethodPost, "/v1/vms", strings.NewReader(body)))
-		if err != nil || specs.CheckNew(q) != nil {
+		if err != nil || specs.CheckNew(q.Name, vmspec.Parse(q.Spec)) != nil {
 			return
 		}
 		if dir := lh.Folder(q.Name); filepath.Dir(dir) != "/run/tandem/vms" || filepath.Base(dir) != q.Name {
 			t.Errorf("%q has the folder %s", q.Name, dir)
 		}
-		if err := vmspec.Check(vmspec.WithDefaults(tb.localSpec(q.Spec)), vmspec.Replica); err != nil {
+		if err := vmspec.Check(vmspec.WithDefaults(tb.localSpec(vmspec.Parse(q.Spec)).Text()), vmspec.Replica); err != nil {
 			t.Errorf("a replica would refuse it: %v", err)
 		}
 	})
 }
 
-// A replica gets all settings of its VM.
+// A replica gets all settings of its VM. One that was created through the API without a network gets none, and not the replica's default.
 func TestReplicaGetsWholeSpec(t *testing.T) {
 	lh, rc := recordstest.Host(t, "a")
-	want := client.Spec{CPUs: 1, Memory: 64 << 20, Kernel: "/boot/Image", Network: "none", MMU: "sv39", CloneRate: 1 << 20, HostMMU: new(bool), OnCrash: vmspec.OnCrashReset}
-	cmd, err := NewTable(lh, rc, bootfiles.NewCache(lh, rc, nil, nil), nil).replicaCommand(&process{VM: "web", Role: observe.RolePrimary, dir: t.TempDir()}, want, nil)
+	want := client.Spec{CPUs: 1, Memory: 64 << 20, Kernel: "/boot/Image", MMU: "sv39", CloneRate: 1 << 20, HostMMU: new(bool), OnCrash: vmspec.OnCrashReset}
+	cmd, err := NewTable(lh, rc, bootfiles.NewCache(lh, rc, nil, nil), nil).replicaCommand(&process{VM: "web", Role: observe.RolePrimary, dir: t.TempDir()}, vmspec.Parse(want), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	b, err := os.ReadFile(cmd.Args[slices.Index(cmd.Args, "--spec")+1])
+	want.Network = "none"
 	var got client.Spec
 	if err != nil || json.Unmarshal(b, &got) != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("the replica gets %s, %v; want %+v", b, err, want)
@@ -72,7 +66,7 @@ func TestReplicaGetsWholeSpec(t *testing.T) {
 // Only a copy of an earlier VM of the same name has outlived its VM. Each VM with a process has a count of mismatches.
 func TestProcessesOfAName(t *testing.T) {
 	made := time.Now()
-	s := &registry.Snapshot{VMs: []client.VM{{Name: "web", Made: made}}}
+	s := &registry.Snapshot{VMs: []registry.VM{{Name: "web", Made: made}}}
 	old, own := &process{VM: "web", Made: made.Add(-time.Hour)}, &process{VM: "web", Made: made}
 	if !old.outlived(s) || own.outlived(s) {
 		t.Errorf("outlived: the old copy %v, the VM's own %v", old.outlived(s), own.outlived(s))

@@ -5,10 +5,8 @@ package processes
 import (
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
@@ -33,8 +31,8 @@ func (p *process) noteSurvival(s *registry.Snapshot) {
 }
 
 // countAlarms returns a VM's State with its false alarms up to date, and what has happened. p is its primary.
-func countAlarms(s *registry.Snapshot, v client.VM, st registry.State, p *process, now time.Time) (_ registry.State, text string) {
-	a, timeout, epoch := &st.Alarms, vmspec.TimersOf(v.Spec).Timeout, s.Claims[v.Name].Epoch
+func countAlarms(s *registry.Snapshot, v registry.VM, st registry.State, p *process, now time.Time) (_ registry.State, text string) {
+	a, timeout, epoch := &st.Alarms, v.Spec.Timers().Timeout, s.Claims[v.Name].Epoch
 	switch quiet := now.Sub(time.Unix(a.Unrest, 0)).Abs(); {
 	case a.AreMany(timeout) && p.status.Timers.Lateness >= timeout && quiet > time.Minute:
 		a.Unrest = now.Unix()

@@ -8,10 +8,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
@@ -23,10 +21,10 @@ const editTime = time.Minute
 
 // Edit records that a running VM's disk has moved. It tries again if etcd is silent, or if somebody else has changed the record
 // meanwhile. A second call of change must leave the Spec as it is.
-func (rc *Records) Edit(ctx context.Context, vm string, change func(*client.VM)) (client.VM, error) {
+func (rc *Records) Edit(ctx context.Context, vm string, change func(*registry.VM)) (registry.VM, error) {
 	c, err := rc.Connected()
 	if err != nil {
-		return client.VM{}, notSaved(err)
+		return registry.VM{}, notSaved(err)
 	}
 	return edit(ctx, c, vm, editTime, change)
 }
@@ -34,13 +32,13 @@ func (rc *Records) Edit(ctx context.Context, vm string, change func(*client.VM))
 // vmStore is what edit needs of etcd.
 type vmStore interface {
 	Load(context.Context) (*registry.Snapshot, error)
-	SaveMovedVM(context.Context, *registry.Snapshot, client.VM) error
+	SaveMovedVM(context.Context, *registry.Snapshot, registry.VM) error
 }
 
-func edit(ctx context.Context, store vmStore, vm string, timeout time.Duration, change func(*client.VM)) (client.VM, error) {
+func edit(ctx context.Context, store vmStore, vm string, timeout time.Duration, change func(*registry.VM)) (registry.VM, error) {
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var v client.VM
+	var v registry.VM
 	exists := true
 	unanswered := false // a write without an answer may have been stored
 	err := local.RetryWhile(wait, func(err error) bool { return Silent(err) || errors.Is(err, etcd.ErrChanged) }, func() error {
@@ -63,18 +61,17 @@ func edit(ctx context.Context, store vmStore, vm string, timeout time.Duration, 
 	})
 	switch {
 	case err != nil:
-		return client.VM{}, notSaved(err)
+		return registry.VM{}, notSaved(err)
 	case !exists:
-		return client.VM{}, api.NotFound("VM", vm)
+		return registry.VM{}, api.NotFound("VM", vm)
 	}
 	return v, nil
 }
 
 // changed returns the next revision of a record, and whether its Spec differs.
-func changed(v client.VM, change func(*client.VM)) (client.VM, bool) {
+func changed(v registry.VM, change func(*registry.VM)) (registry.VM, bool) {
 	before, _ := json.Marshal(v.Spec) // it was read from JSON
 	v.Revision++
-	v.Spec.Disks, v.Spec.Sizes = slices.Clone(v.Spec.Disks), slices.Clone(v.Spec.Sizes)
 	change(&v)
 	after, _ := json.Marshal(v.Spec)
 	return v, !bytes.Equal(before, after)

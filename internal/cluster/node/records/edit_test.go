@@ -11,11 +11,12 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/volume"
 )
 
 // flakyStore holds one VM. Its counts say how many of the next calls get no answer.
 type flakyStore struct {
-	vm                                 client.VM
+	vm                                 registry.VM
 	lostReads, lostWrites, lostAnswers int
 }
 
@@ -23,10 +24,10 @@ func (f *flakyStore) Load(context.Context) (*registry.Snapshot, error) {
 	if f.lostReads--; f.lostReads >= 0 {
 		return nil, etcd.ErrSilent
 	}
-	return &registry.Snapshot{VMs: []client.VM{f.vm}}, nil
+	return &registry.Snapshot{VMs: []registry.VM{f.vm}}, nil
 }
 
-func (f *flakyStore) SaveMovedVM(_ context.Context, _ *registry.Snapshot, v client.VM) error {
+func (f *flakyStore) SaveMovedVM(_ context.Context, _ *registry.Snapshot, v registry.VM) error {
 	if f.lostWrites--; f.lostWrites >= 0 {
 		return etcd.ErrSilent
 	}
@@ -38,9 +39,9 @@ func (f *flakyStore) SaveMovedVM(_ context.Context, _ *registry.Snapshot, v clie
 }
 
 func (f *flakyStore) detach(ctx context.Context, patience time.Duration) error {
-	f.vm.Name, f.vm.Spec.Disks = "db", []client.Disk{"replicated:1"}
-	_, err := edit(ctx, f, "db", patience, func(v *client.VM) {
-		v.Spec.Disks[0] = client.EmptyDrive
+	f.vm.Name, f.vm.Spec.Disks = "db", volume.ParseAll([]client.Disk{"replicated:1"})
+	_, err := edit(ctx, f, "db", patience, func(v *registry.VM) {
+		v.Spec.PutDisk(0, volume.Disk{}, 0)
 		v.Detached = append(v.Detached, client.DetachedDisk{Disk: "replicated:1"})
 	})
 	return err

@@ -29,13 +29,13 @@ func (rc *Records) ForgetServer(ctx context.Context, name string) error {
 				return err
 			}
 			if p := s.Proofs[v.Name].Without(name); !p.Equal(s.Proofs[v.Name]) {
-				if err := c.SaveProof(ctx, s, v.Name, &p); err != nil {
+				if err := c.SaveSide(ctx, s, v, &p); err != nil {
 					return err
 				}
 			}
 		}
 		if _, exists := s.FenceDevices[name]; exists {
-			if err := c.SaveFenceDevice(ctx, s, name, nil); err != nil {
+			if err := c.Save[registry.FenceDevice](ctx, s, name, nil); err != nil {
 				return err
 			}
 		}
@@ -66,7 +66,8 @@ func (rc *Records) forgetParameters(ctx context.Context, c *etcd.Client, s *regi
 	if !changed {
 		return nil
 	}
-	if err := c.SaveAddressAgents(ctx, s, vm, &r); err != nil {
+	v, _ := s.VM(vm)
+	if err := c.SaveSide(ctx, s, v, &r); err != nil {
 		return err
 	}
 	for _, text := range events {

@@ -29,9 +29,9 @@ func TestForgetServer(t *testing.T) {
 		Server: "b", Serving: true, Suspects: []string{"b"}, Barred: map[string]registry.Bar{"b": {}}}
 	agent := client.AddressAgent{Agent: "mine", ServerParameters: map[string]map[string]string{"a": {"zone": "one"}, "b": {"target": "two"}}}
 	s := load(c.Found(ctx))
-	load(c.SaveNode(ctx, s, client.Node{Name: "a"}), c.CreateVM(ctx, s, client.VM{Name: "db"}, registry.Secrets{}), c.SaveProof(ctx, s, "db", &proof),
-		c.SaveFenceDevice(ctx, s, "b", &registry.FenceDevice{}),
-		c.SaveAddressAgents(ctx, s, "db", &registry.AddressAgents{Agents: []registry.AddressAgent{{ID: "1", Public: agent}}}))
+	load(c.SaveNode(ctx, s, client.Node{Name: "a"}), c.CreateVM(ctx, s, registry.VM{Name: "db"}, registry.Secrets{}), c.SaveSide(ctx, s, registry.VM{Name: "db"}, &proof),
+		c.Save(ctx, s, "b", &registry.FenceDevice{}),
+		c.SaveSide(ctx, s, registry.VM{Name: "db"}, &registry.AddressAgents{Agents: []registry.AddressAgent{{ID: "1", Public: agent}}}))
 
 	_, rc := recordstest.Host(t, "a")
 	rc.Connect(c)

@@ -15,7 +15,6 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 )
 
 // VMHosts lists the members that are not witnesses, this host first.
@@ -71,7 +70,7 @@ func (rc *Records) Retry(ctx context.Context, do func(*etcd.Client, *registry.Sn
 }
 
 // Change changes the record of a VM at an operator's request, and tries again after a conflict.
-func (rc *Records) Change(ctx context.Context, vm string, do func(*client.VM)) (v client.VM, err error) {
+func (rc *Records) Change(ctx context.Context, vm string, do func(*registry.VM)) (v registry.VM, err error) {
 	err = rc.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		var exists bool
 		if v, exists = s.VM(vm); !exists {
@@ -116,10 +115,10 @@ func (rc *Records) StoredFlash(ctx context.Context, vm string) ([]byte, error) {
 }
 
 // DiskHost returns a host that can read all disks of a VM that is off. It prefers this host.
-func (rc *Records) DiskHost(s *registry.Snapshot, v client.VM) (string, error) {
+func (rc *Records) DiskHost(s *registry.Snapshot, v registry.VM) (string, error) {
 	hosts := observe.UpHosts(s, observe.CurrentHosts(s, v))
 	switch {
-	case len(specs.ReplicatedDisks(v.Spec)) == 0 || slices.Contains(hosts, rc.Self()):
+	case len(v.Spec.ReplicatedDisks()) == 0 || slices.Contains(hosts, rc.Self()):
 		return rc.Self(), nil
 	case len(hosts) == 0:
 		return "", api.Refuse("%s: %s", v.Name, observe.WhereDisksAre(s, v))
@@ -153,7 +152,7 @@ func (rc *Records) read(ctx context.Context, get func(*etcd.Client, context.Cont
 }
 
 // LoadVM is Load for a request about one VM, which must exist.
-func (rc *Records) LoadVM(ctx context.Context, name string) (c *etcd.Client, s *registry.Snapshot, v client.VM, err error) {
+func (rc *Records) LoadVM(ctx context.Context, name string) (c *etcd.Client, s *registry.Snapshot, v registry.VM, err error) {
 	if c, s, err = rc.Load(ctx); err != nil {
 		return c, s, v, err
 	}
@@ -165,10 +164,10 @@ func (rc *Records) LoadVM(ctx context.Context, name string) (c *etcd.Client, s *
 }
 
 // CurrentVM is LoadVM for a caller that only reads, and so can share the records.
-func (rc *Records) CurrentVM(ctx context.Context, name string) (*registry.Snapshot, client.VM, error) {
+func (rc *Records) CurrentVM(ctx context.Context, name string) (*registry.Snapshot, registry.VM, error) {
 	s, err := rc.Current(ctx)
 	if err != nil {
-		return nil, client.VM{}, err
+		return nil, registry.VM{}, err
 	}
 	v, exists := s.VM(name)
 	if !exists {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/registry"
 )
 
@@ -25,7 +24,7 @@ func RequestOf(ctx context.Context) string {
 }
 
 // ChangedBy finds the VM that an earlier try of a request has created or changed.
-func ChangedBy(s *registry.Snapshot, digest string) (v client.VM, found bool) {
+func ChangedBy(s *registry.Snapshot, digest string) (v registry.VM, found bool) {
 	for _, v := range s.VMs {
 		if !v.Deleted && slices.Contains(v.Requests, digest) {
 			return v, true

@@ -16,12 +16,13 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/ft"
 )
 
 // ThreeCopies has the VM's primary P on a, and the backups B on b and C on c, in epoch 3.
 func ThreeCopies() *registry.Snapshot {
-	s := &registry.Snapshot{VMs: []client.VM{{Name: "vm", Power: true, FT: true}}, Alive: map[string]registry.Alive{},
+	s := &registry.Snapshot{VMs: []registry.VM{{Name: "vm", Power: true, FT: true}}, Alive: map[string]registry.Alive{},
 		Claims: map[string]registry.Claim{"vm": {Epoch: 3, Owner: "P", Node: "a"}}, Copies: map[string]map[string]registry.Copy{"vm": {}}}
 	for _, host := range []string{"a", "b", "c"} {
 		s.Nodes = append(s.Nodes, client.Node{Name: host})
@@ -40,9 +41,9 @@ const Disk = "replicated:0123456789ab"
 
 // WithCopies is a cluster of hosts a, b and c in which a owns epoch 5 of the VM db. Each host with
 // an entry has a copy of its disk, whose mark names those claims.
-func WithCopies(marks map[string][]registry.Claim) (*registry.Snapshot, client.VM) {
-	v := client.VM{Name: "db", FT: true, Spec: client.Spec{Disks: []client.Disk{Disk}, Sizes: []uint64{1 << 30}}}
-	s := &registry.Snapshot{VMs: []client.VM{v}, Claims: map[string]registry.Claim{"db": {Epoch: 5, Owner: "P", Node: "a"}},
+func WithCopies(marks map[string][]registry.Claim) (*registry.Snapshot, registry.VM) {
+	v := registry.VM{Name: "db", FT: true, Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{Disk}, Sizes: []uint64{1 << 30}})}
+	s := &registry.Snapshot{VMs: []registry.VM{v}, Claims: map[string]registry.Claim{"db": {Epoch: 5, Owner: "P", Node: "a"}},
 		Alive: map[string]registry.Alive{}, Storage: map[string]registry.Storage{}}
 	for _, h := range []string{"a", "b", "c"} {
 		s.Nodes, s.Alive[h] = append(s.Nodes, client.Node{Name: h}), registry.Alive{}
@@ -93,7 +94,7 @@ func ManyPairs(count int) *registry.Snapshot {
 	}
 	for i := range count {
 		name, primary, backup := fmt.Sprintf("vm%04d", i), hosts[i%3], hosts[(i+1)%3]
-		s.VMs = append(s.VMs, client.VM{Name: name, Power: true, FT: true, Spec: client.Spec{CPUs: 1, Memory: 64 << 20, Network: "tap:" + name + ",bridge=br0"}})
+		s.VMs = append(s.VMs, registry.VM{Name: name, Power: true, FT: true, Spec: vmspec.Parse(client.Spec{CPUs: 1, Memory: 64 << 20, Network: "tap:" + name + ",bridge=br0"})})
 		s.Claims[name] = registry.Claim{Epoch: 3, Owner: "P", Node: primary}
 		s.Copies[name] = map[string]registry.Copy{
 			primary: {Token: "P", Role: ft.RolePrimary.String(), Epoch: 3, State: "Protected", Alive: true},

@@ -12,6 +12,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/diskuse"
 	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 )
 
@@ -45,7 +46,7 @@ func (rl *Relay) DiskUseHere(ctx context.Context, name string, query url.Values)
 	return client.DiskUse{Use: diskuse.Of(ctx, v, slot, rl.local.DiskDir(v.Name).Resolve)}, nil
 }
 
-func (rl *Relay) diskAsked(ctx context.Context, name string, query url.Values) (v client.VM, slot int, err error) {
+func (rl *Relay) diskAsked(ctx context.Context, name string, query url.Values) (v registry.VM, slot int, err error) {
 	_, s, err := rl.records.Load(ctx)
 	if err != nil {
 		return v, 0, err

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"net/url"
 
-	"tandem/client"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 )
 
 // Lending names the directory with the certificates for a store.
@@ -19,7 +19,7 @@ type Lending struct {
 }
 
 // LendCertificates lets the running copies of a VM open a disk that they were not started with. It does nothing for a disk without TLS.
-func (rl *Relay) LendCertificates(ctx context.Context, s *registry.Snapshot, vm string, disk client.Disk) error {
+func (rl *Relay) LendCertificates(ctx context.Context, s *registry.Snapshot, vm string, disk volume.Disk) error {
 	dir, _, _ := nbd.Opens(disk.Address())
 	if dir == "" {
 		return nil

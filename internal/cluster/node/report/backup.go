@@ -15,13 +15,14 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/availability"
+	"tandem/internal/cluster/registry"
 )
 
 // maxPart bounds a part of a record in a cluster backup, after it has been decompressed.
 const maxPart = 4 << 20
 
 // BackUp returns the records of some VMs by name, each as parts of compressed JSON.
-func (rec *Recorder) BackUp(ctx context.Context, vms []client.VM) (map[string][][]byte, error) {
+func (rec *Recorder) BackUp(ctx context.Context, vms []registry.VM) (map[string][][]byte, error) {
 	c, err := rec.Records.Connected()
 	if err != nil {
 		return nil, err

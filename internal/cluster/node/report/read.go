@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/availability"
 	"tandem/internal/cluster/node/incident"
+	"tandem/internal/cluster/registry"
 )
 
 const (
@@ -39,7 +40,7 @@ func (rec *Recorder) Present() time.Time {
 }
 
 // Read returns a period of the records of some VMs, with what the servers have not stored yet.
-func (rec *Recorder) Read(ctx context.Context, vms []client.VM, from, to time.Time) ([]availability.Record, error) {
+func (rec *Recorder) Read(ctx context.Context, vms []registry.VM, from, to time.Time) ([]availability.Record, error) {
 	c, err := rec.Records.Connected()
 	if err != nil {
 		return nil, err
@@ -80,7 +81,7 @@ func (rec *Recorder) Report(ctx context.Context, query url.Values) (client.Repor
 	if err != nil {
 		return client.Report{}, err
 	}
-	vms := slices.DeleteFunc(slices.Clone(s.VMs), func(v client.VM) bool {
+	vms := slices.DeleteFunc(slices.Clone(s.VMs), func(v registry.VM) bool {
 		wanted := v.Name == name || name == "" && !s.Template(v)
 		return v.Deleted || !wanted || !scope.HasVM(v.Name)
 	})
@@ -110,7 +111,7 @@ func (rec *Recorder) Past(ctx context.Context, name string) (client.VMPast, erro
 	if len(events) > 0 {
 		age = min(age, max(0, present.Sub(events[0].Time)))
 	}
-	list, err := rec.Read(ctx, []client.VM{v}, present.Add(-age), present)
+	list, err := rec.Read(ctx, []registry.VM{v}, present.Add(-age), present)
 	if err != nil {
 		return client.VMPast{}, err
 	}

@@ -21,6 +21,7 @@ import (
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/core/ft"
 	"tandem/internal/host/control"
 )
@@ -97,7 +98,7 @@ func (rec *Recorder) Observe(context.Context) {
 }
 
 // trackOf and changed are called with rec.mu held.
-func (rec *Recorder) trackOf(v client.VM) *track {
+func (rec *Recorder) trackOf(v registry.VM) *track {
 	if t := rec.tracks[v.Name]; t == nil || !t.Made.Equal(v.Made) {
 		rec.tracks[v.Name] = &track{Made: v.Made}
 	}

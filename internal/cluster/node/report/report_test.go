@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster/availability"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/probe"
+	"tandem/internal/cluster/registry"
 )
 
 // The record's clock follows most of the machines, so a step of one machine's clock does not move it.
@@ -47,7 +48,7 @@ func TestJournal(t *testing.T) {
 	look := func(seconds availability.Millis) {
 		rec.observedUntil = began + seconds*availability.Second
 		s := availability.Sighting{State: client.StateServed, Tests: availability.Tests{MaxAge: availability.OneDay}}
-		if rec.trackOf(client.VM{Name: "db"}).Note(s, rec.observedUntil) {
+		if rec.trackOf(registry.VM{Name: "db"}).Note(s, rec.observedUntil) {
 			rec.changed()
 		}
 		if err := rec.KeepJournal(t.Context()); err != nil {

@@ -179,7 +179,7 @@ func (r *Rescuer) start(ctx context.Context, o client.Forecast, off []string) cl
 
 // isUnreported reports whether the records still call this host's disks current, although this host has marked them as possibly
 // stale.
-func (r *Rescuer) isUnreported(s *registry.Snapshot, v client.VM) bool {
+func (r *Rescuer) isUnreported(s *registry.Snapshot, v registry.VM) bool {
 	self := r.Records.Self()
 	return slices.Contains(observe.CurrentHosts(s, v), self) && len(r.Storage.Files(v.Name).Distrusted) > 0
 }

@@ -214,7 +214,7 @@ func (sp *Sampler) History(ctx context.Context, name string, query url.Values) (
 		return h, err
 	}
 	from, to := slices.MaxFunc([]time.Time{since, now.Add(-history.Kept)}, time.Time.Compare), sp.outages.Present().Truncate(time.Minute)
-	records, err := sp.outages.Read(ctx, []client.VM{v}, from, to)
+	records, err := sp.outages.Read(ctx, []registry.VM{v}, from, to)
 	if err != nil {
 		return h, err
 	}
@@ -222,7 +222,7 @@ func (sp *Sampler) History(ctx context.Context, name string, query url.Values) (
 }
 
 // stored reads a VM's file.
-func (sp *Sampler) stored(v client.VM, since, now time.Time, points int) (client.History, error) {
+func (sp *Sampler) stored(v registry.VM, since, now time.Time, points int) (client.History, error) {
 	none := client.History{Step: history.Step(since, now, points).Seconds(), Points: []client.Past{}}
 	path := filepath.Join(sp.local.State, historyDir, v.Name)
 	if local.Predates(path, v) {

@@ -52,7 +52,7 @@ func TestHistoryWriter(t *testing.T) {
 	if second["guest_cpu"] != 0.5 || second["protected"] != 0.5 || second["service_answers"] < 0.6 || named(got[1].Most)["execution_lag_seconds"] != 59 {
 		t.Errorf("%v", second)
 	}
-	w.forget(&registry.Snapshot{VMs: []client.VM{{Name: "web"}}})
+	w.forget(&registry.Snapshot{VMs: []registry.VM{{Name: "web"}}})
 	if _, err := os.Stat(filepath.Join(w.dir, "web")); err != nil {
 		t.Error(err)
 	}

@@ -17,8 +17,8 @@ import (
 // A VM gets none of the console log, history, samples or copies of a deleted VM of its name, and keeps its own.
 func TestReusedName(t *testing.T) {
 	made := time.Now().Add(-time.Hour)
-	v := client.VM{Name: "web", Made: made}
-	s := &registry.Snapshot{VMs: []client.VM{v}}
+	v := registry.VM{Name: "web", Made: made}
+	s := &registry.Snapshot{VMs: []registry.VM{v}}
 	for _, c := range []struct {
 		at  time.Time
 		own bool

@@ -260,7 +260,7 @@ func memoryOf(pid int) *float64 {
 }
 
 // MemoryInUse estimates how many bytes a guest uses, caches included; 0 if it is not running.
-func (sp *Sampler) MemoryInUse(ctx context.Context, s *registry.Snapshot, v client.VM) int64 {
+func (sp *Sampler) MemoryInUse(ctx context.Context, s *registry.Snapshot, v registry.VM) int64 {
 	has := s.States[v.Name].Memory
 	if !v.Power || has == 0 {
 		return 0

@@ -30,22 +30,22 @@ func TestBestForCopy(t *testing.T) {
 // The snapshot for a clone is temporary while that clone's disks are being filled, and deleted afterwards.
 func TestTemporarySnapshot(t *testing.T) {
 	made := time.Now()
-	filling := registry.Filling{Made: made, Node: "a"}
+	filling := registry.Provisioning{Made: made, Node: "a", Task: "t"}
 	failed := filling
 	failed.Over = "no room"
 	for _, c := range []struct {
 		name      string
 		made      time.Time
-		fillings  map[string]registry.Filling
+		fillings  map[string]registry.Provisioning
 		temporary bool
 	}{
-		{"being filled", made, map[string]registry.Filling{"shop": filling}, true},
+		{"being filled", made, map[string]registry.Provisioning{"shop": filling}, true},
 		{"filled", made, nil, false},
-		{"failed", made, map[string]registry.Filling{"shop": failed}, false},
-		{"a later VM of that name", made.Add(-time.Hour), map[string]registry.Filling{"shop": filling}, false},
+		{"failed", made, map[string]registry.Provisioning{"shop": failed}, false},
+		{"a later VM of that name", made.Add(-time.Hour), map[string]registry.Provisioning{"shop": filling}, false},
 	} {
-		view := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}}, VMs: []client.VM{{Name: "shop", Made: made}}}
-		view.Fillings = c.fillings
+		view := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}}, VMs: []registry.VM{{Name: "shop", Made: made}}}
+		view.Provisionings, view.Tasks = c.fillings, []registry.Task{{ID: "t"}}
 		marks := SnapshotMarks{View: view, list: []registry.SnapshotMark{{VM: "web", Snapshot: "1", Clone: "shop", CloneMade: c.made}}}
 		if deleted, temporary := marks.Of("web", "1"); temporary != c.temporary || deleted == temporary {
 			t.Errorf("%s: deleted %v, temporary %v", c.name, deleted, temporary)

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/base/atomicfile"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
@@ -24,7 +23,7 @@ const definitionsDir = "@definitions"
 // that the VM can be made again after it was deleted, or in another cluster.
 type Definition struct {
 	FT   bool        `json:"ft"`
-	Spec client.Spec `json:"spec"`
+	Spec vmspec.Spec `json:"spec"`
 }
 
 func (ct *Catalog) definitionPath(vm, name string) string {
@@ -40,7 +39,7 @@ func (ct *Catalog) recordDefinition(s *registry.Snapshot, id snapshotID) {
 	if !exists || snapshot.Name(uint64(v.Made.UnixMilli())) > id.name { // a later VM of the same name
 		return
 	}
-	b, err := json.Marshal(Definition{v.FT, vmspec.WithUUID(v)})
+	b, err := json.Marshal(Definition{v.FT, v.WithUUID()})
 	if err == nil {
 		err = ct.saveDefinition(id, b)
 	}
@@ -71,13 +70,13 @@ func (ct *Catalog) saveDefinition(id snapshotID, b []byte) error {
 
 // WithSnapshotVMs adds the VMs that this host's snapshots were taken of, as they were then, so that
 // their boot files stay in the cache for an export.
-func (ct *Catalog) WithSnapshotVMs(vms []client.VM) []client.VM {
+func (ct *Catalog) WithSnapshotVMs(vms []registry.VM) []registry.VM {
 	vms = slices.Clone(vms)
 	all, _ := ct.Inventory()
 	for vm, names := range all {
 		for _, name := range names {
 			if d := ct.DefinitionOf(vm, name); d != nil {
-				vms = append(vms, client.VM{Name: vm, Spec: d.Spec})
+				vms = append(vms, registry.VM{Name: vm, Spec: d.Spec})
 			}
 		}
 	}

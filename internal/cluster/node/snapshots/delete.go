@@ -33,7 +33,7 @@ func (ct *Catalog) Delete(ctx context.Context, vm, name string) (struct{}, error
 	if err != nil {
 		return struct{}{}, err
 	}
-	for _, f := range s.Fillings {
+	for _, f := range s.Provisionings {
 		inUse := f.Of == vm && f.Snapshot == name && !f.Whole && f.Over == ""
 		if t, runs := s.Task(f.Task); runs && inUse {
 			return struct{}{}, tasks.Conflict(ctx, t) // it opens the snapshot again in each phase

@@ -22,7 +22,6 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
 )
 
@@ -133,7 +132,7 @@ func (tf *Transfer) addDefinition(ctx context.Context, e *snapshot.Export) error
 		if !exists {
 			return errors.New("the VM was deleted, and its definition was not saved with the snapshot")
 		}
-		d = Definition{v.FT, vmspec.WithUUID(v)}
+		d = Definition{v.FT, v.WithUUID()}
 	}
 	files, err := tf.PinFiles(ctx, s, &d)
 	for _, sum := range slices.Sorted(maps.Keys(files)) {

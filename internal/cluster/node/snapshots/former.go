@@ -9,6 +9,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/registry"
 )
 
 // Snapshots are stored under their VM's name, and outlive the VM. A new VM of that name notes in its record which snapshots were
@@ -39,14 +40,14 @@ func (ct *Catalog) Adopt(ctx context.Context, vm, name string) error {
 	if v, _ := ct.records.Newest().VM(vm); !slices.Contains(v.FormerSnapshots, name) {
 		return nil
 	}
-	_, err := ct.records.Change(ctx, vm, func(v *client.VM) {
+	_, err := ct.records.Change(ctx, vm, func(v *registry.VM) {
 		v.FormerSnapshots = slices.DeleteFunc(slices.Clone(v.FormerSnapshots), func(former string) bool { return former == name })
 	})
 	return err
 }
 
 // CheckOwn refuses a snapshot of an earlier VM of the same name.
-func CheckOwn(v client.VM, name string) error {
+func CheckOwn(v registry.VM, name string) error {
 	if !slices.Contains(v.FormerSnapshots, name) {
 		return nil
 	}

@@ -64,7 +64,7 @@ func (sc *Scheduler) Set(ctx context.Context, name string, q client.ScheduleRequ
 	case s.Template(v):
 		return client.Schedule{}, api.Refuse("%s is a template, and never runs", v.Name)
 	}
-	next := registry.Schedule{Made: v.Made, Every: q.Every, Keep: q.Keep, Next: time.Now().UTC()}
+	next := registry.Schedule{Every: q.Every, Keep: q.Keep, Next: time.Now().UTC()}
 	if q.First != nil {
 		next.Next = q.First.UTC()
 	}
@@ -78,7 +78,7 @@ func (sc *Scheduler) Set(ctx context.Context, name string, q client.ScheduleRequ
 	if err := api.Gate(ctx, lost...); err != nil {
 		return client.Schedule{}, err
 	}
-	if err := c.SaveSchedule(ctx, s, v.Name, &next); err != nil {
+	if err := c.SaveSide(ctx, s, v, &next); err != nil {
 		return client.Schedule{}, err
 	}
 	sc.records.RecordRequest(ctx, c, v.Name, 0, "a snapshot every %v, of which the newest %d are kept", time.Duration(q.Every)*time.Second, q.Keep)
@@ -113,7 +113,7 @@ func (sc *Scheduler) Remove(ctx context.Context, name string) (struct{}, error) 
 	if s.Schedule(v) == nil {
 		return struct{}{}, api.NotFound("snapshot schedule", "for "+v.Name)
 	}
-	if err := c.SaveSchedule(ctx, s, v.Name, nil); err != nil {
+	if err := c.SaveSide[registry.Schedule](ctx, s, v, nil); err != nil {
 		return struct{}{}, err
 	}
 	sc.records.RecordRequest(ctx, c, v.Name, 0, "no more scheduled snapshots")
@@ -139,7 +139,7 @@ func (sc *Scheduler) KeepSnapshots(ctx context.Context, c *etcd.Client, s *regis
 		number := uint64(now.UnixMilli())
 		r.Next = nextDue(r.Next, time.Duration(r.Every)*time.Second, now)
 		r.Taken = append(slices.Clone(r.Taken), snapshot.Name(number))
-		if err := c.SaveSchedule(ctx, s, v.Name, r); err != nil {
+		if err := c.SaveSide(ctx, s, v, r); err != nil {
 			sc.taking.End(v.Name)
 			failed = errors.Join(failed, err)
 			continue
@@ -186,7 +186,7 @@ func nextDue(due time.Time, every time.Duration, now time.Time) time.Time {
 }
 
 // takeScheduled takes a scheduled snapshot, after any that is in progress, and deletes those that are too old.
-func (sc *Scheduler) takeScheduled(ctx context.Context, v client.VM, number uint64) {
+func (sc *Scheduler) takeScheduled(ctx context.Context, v registry.VM, number uint64) {
 	for ctx.Err() == nil {
 		list, _ := sc.catalog.allSnapshots(ctx, v.Name)
 		if !slices.ContainsFunc(list, func(s client.SnapshotInfo) bool { return s.State == client.SnapshotTaking }) {
@@ -211,7 +211,7 @@ func (sc *Scheduler) takeScheduled(ctx context.Context, v client.VM, number uint
 			}
 		}
 		r.Taken = sc.thin(ctx, c, s, v.Name, r.Taken, r.Keep)
-		return c.SaveSchedule(ctx, s, v.Name, r)
+		return c.SaveSide(ctx, s, v, r)
 	})
 	if c, lost := sc.records.Connected(); trouble != nil && err == nil && lost == nil {
 		sc.records.RecordEvent(ctx, c, v.Name, client.Event{Kind: "trouble", Cause: records.CauseSnapshotFailed, Text: fmt.Sprintf("the scheduled snapshot %s: %v", snapshot.Name(number), trouble)})
@@ -297,6 +297,6 @@ func (sc *Scheduler) Unschedule(ctx context.Context, vm, name string) error {
 			return nil
 		}
 		r.Taken = slices.DeleteFunc(r.Taken, func(taken string) bool { return taken == name })
-		return c.SaveSchedule(ctx, s, vm, r)
+		return c.SaveSide(ctx, s, v, r)
 	})
 }

@@ -3,7 +3,6 @@
 package status
 
 import (
-	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/observe"
@@ -21,7 +20,7 @@ type dormantVMs struct {
 }
 
 // keep returns the descriptions in the last view that this pass takes over, by name.
-func (d *dormantVMs) keep(s *registry.Snapshot, last *judge.View) map[string]*client.VMInfo {
+func (d *dormantVMs) keep(s *registry.Snapshot, last *judge.View) map[string]*registry.VMInfo {
 	seen := d.seen
 	if d.seen = s; last == nil || seen == nil || last.Revision != seen.Revision {
 		return nil
@@ -30,7 +29,7 @@ func (d *dormantVMs) keep(s *registry.Snapshot, last *judge.View) map[string]*cl
 	if !only {
 		return nil
 	}
-	kept, first, turns := make(map[string]*client.VMInfo, len(last.VMs)), d.next, dormantPerPass
+	kept, first, turns := make(map[string]*registry.VMInfo, len(last.VMs)), d.next, dormantPerPass
 	for i := range last.VMs {
 		at := (first + i) % len(last.VMs)
 		switch v := &last.VMs[at].VM; {

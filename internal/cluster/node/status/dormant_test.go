@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"testing"
 
-	"tandem/client"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/registry"
 )
 
 // While the records stay the same, each pass describes all running VMs and a fixed number of the others, which all get their turn.
@@ -18,11 +18,11 @@ func TestDormantVMsTakeTurns(t *testing.T) {
 	s, last := recordstest.ManyPairs(running), &judge.View{}
 	s.Mods = map[string]int64{}
 	for i := range rounds * dormantPerPass {
-		s.VMs = append(s.VMs, client.VM{Name: fmt.Sprintf("x%03d", i)})
+		s.VMs = append(s.VMs, registry.VM{Name: fmt.Sprintf("x%03d", i)})
 	}
 	s.VMs[0].Power = false // its copies have not ended yet
 	for _, v := range s.VMs {
-		last.VMs = append(last.VMs, client.VMInfo{VM: v})
+		last.VMs = append(last.VMs, registry.VMInfo{VM: v})
 	}
 	dormant := dormantVMs{seen: s}
 	described := map[string]int{}
@@ -41,7 +41,7 @@ func TestDormantVMsTakeTurns(t *testing.T) {
 			t.Errorf("%s was described %d times, want %d", v.Name, described[v.Name], want)
 		}
 	}
-	keptAfter := func(key string) map[string]*client.VMInfo {
+	keptAfter := func(key string) map[string]*registry.VMInfo {
 		last.Revision, s = s.Revision, s.Clone()
 		s.Revision++
 		s.Mods["/tandem/"+key] = s.Revision

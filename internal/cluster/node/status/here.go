@@ -18,11 +18,11 @@ import (
 // A host that cannot use etcd still knows its own copies. It shows them, and its primaries take commands and have a console.
 
 // LocalVMs describes the VMs that have a copy on this host. It needs no etcd.
-func (rp *Reporter) LocalVMs(context.Context) ([]client.VMInfo, error) { return rp.VMsHere(), nil }
+func (rp *Reporter) LocalVMs(context.Context) ([]registry.VMInfo, error) { return rp.VMsHere(), nil }
 
 // VMsHere describes the VMs that have a copy on this host.
-func (rp *Reporter) VMsHere() []client.VMInfo {
-	list := []client.VMInfo{}
+func (rp *Reporter) VMsHere() []registry.VMInfo {
+	list := []registry.VMInfo{}
 	if rp.records.Settings() == nil {
 		return list
 	}
@@ -33,8 +33,8 @@ func (rp *Reporter) VMsHere() []client.VMInfo {
 }
 
 // infoHere describes a VM from its copy on this host. Without etcd the VM is not protected, because a copy could not claim it.
-func (rp *Reporter) infoHere(p processes.Replica) client.VMInfo {
-	i := client.VMInfo{VM: client.VM{Name: p.VM}, Epoch: p.Status.Epoch, Address: p.Status.GuestAddress, Agent: p.Status.Agent}
+func (rp *Reporter) infoHere(p processes.Replica) registry.VMInfo {
+	i := registry.VMInfo{VM: registry.VM{Name: p.VM}, Epoch: p.Status.Epoch, Address: p.Status.GuestAddress, Agent: p.Status.Agent}
 	i.GuestFrozen, i.Dropped = p.Status.GuestFrozen, p.Status.Dropped
 	s := rp.records.Newest()
 	if v, is := s.VM(p.VM); is {

@@ -42,7 +42,7 @@ func NewReporter(rc *records.Records, pl *planner.Planner, table *processes.Tabl
 	return &Reporter{records: rc, planner: pl, table: table, health: hm, Hub: hub, advisor: advisor, published: map[string]string{}}
 }
 
-func addBackup(i *client.VMInfo, c *client.CopyInfo) {
+func addBackup(i *registry.VMInfo, c *client.CopyInfo) {
 	if i.Backup == nil {
 		i.Backup = c
 	} else {
@@ -55,7 +55,7 @@ func (rp *Reporter) Info(context.Context) (client.Info, error) { return rp.infoW
 
 func (rp *Reporter) infoWithSummary() client.Info {
 	i, view := rp.DaemonInfo(), rp.health.View.Load()
-	var vms []client.VMInfo
+	var vms []registry.VMInfo
 	switch {
 	case i.Name == "", i.Conditions.Has(condition.DaemonStarting):
 		return i
@@ -66,7 +66,7 @@ func (rp *Reporter) infoWithSummary() client.Info {
 	default:
 		vms = view.VMs
 	}
-	o := overview.Of(i, vms)
+	o := overview.Of(i, registry.Texts(vms))
 	i.Summary = &client.Summary{Severity: client.Severity(o.Level), Text: o.Summary}
 	return i
 }
@@ -134,14 +134,14 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 }
 
 // info describes a VM. The plan must be made from the same records, or it could call a pair protected that no longer exists.
-func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v client.VM, plan planner.VMPlan) client.VMInfo {
-	i := client.VMInfo{VM: v, Epoch: s.Claims[v.Name].Epoch, Template: s.Template(v)}
+func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v registry.VM, plan planner.VMPlan) registry.VMInfo {
+	i := registry.VMInfo{VM: v, Epoch: s.Claims[v.Name].Epoch, Template: s.Template(v)}
 	facts := rp.factsOf(s, v, plan)
 	i.BackupsReady, i.BackupsWanted = facts.Plan.Backups, facts.Plan.Wanted
 	i.Agent, i.GuestFrozen = facts.Primary.Agent, facts.Primary.GuestFrozen
 	i.Firewall, i.Dropped = observe.PacketsOf(s, v)
 	i.RoutedCard = observe.RoutedCardOf(s, v)
-	if f := cmp.Or(s.Filling(v), s.FailedRestore(v)); f != nil {
+	if f := cmp.Or(s.Provisioning(v), s.FailedRestore(v)); f != nil {
 		i.Filling = &client.Filling{From: f.From, Node: f.Node, Size: f.Size, Done: f.Done, Over: f.Over, Intact: f.Intact}
 	}
 	if r := s.Schedule(v); r != nil {
@@ -175,7 +175,7 @@ func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v client.VM,
 }
 
 // factsOf combines the planner's status of a VM with the facts from the records.
-func (rp *Reporter) factsOf(s *registry.Snapshot, v client.VM, plan planner.VMPlan) judge.Facts {
+func (rp *Reporter) factsOf(s *registry.Snapshot, v registry.VM, plan planner.VMPlan) judge.Facts {
 	f := judge.FactsOf(s, v, rp.health.Voters())
 	f.Plan, f.StartsOn = plan.Status, plan.To
 	f.Obstacle = obstacleOf(s, v, f.Plan)
@@ -189,13 +189,13 @@ func (rp *Reporter) factsOf(s *registry.Snapshot, v client.VM, plan planner.VMPl
 }
 
 // obstacleOf says what the planner's Hold leaves out.
-func obstacleOf(s *registry.Snapshot, v client.VM, plan cluster.Status) string {
+func obstacleOf(s *registry.Snapshot, v registry.VM, plan cluster.Status) string {
 	var parts []string
 	if plan.Until != 0 {
 		parts = append(parts, "the next try is at "+observe.TimeOf(plan.Until).Format(time.TimeOnly))
 	}
 	if plan.Fit[cluster.NoLabel].Count > 0 {
-		parts = append(parts, observe.WhyNoLabel(s, v), observe.WhyNoKVM(s, v))
+		parts = append(parts, observe.WhyNoHost(s, v))
 		if v.Spec.AVX512 {
 			parts = append(parts, "the VM has AVX-512, so its hosts need it too")
 		}
@@ -213,7 +213,7 @@ func obstacleOf(s *registry.Snapshot, v client.VM, plan cluster.Status) string {
 }
 
 // VMs describes all VMs.
-func (rp *Reporter) VMs(ctx context.Context) ([]client.VMInfo, error) {
+func (rp *Reporter) VMs(ctx context.Context) ([]registry.VMInfo, error) {
 	s, err := rp.records.Current(ctx)
 	if err != nil {
 		return nil, err
@@ -226,8 +226,8 @@ func (rp *Reporter) VMs(ctx context.Context) ([]client.VMInfo, error) {
 }
 
 // vmInfos describes the VMs in the records, except for those whose description is kept.
-func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.Observed, kept map[string]*client.VMInfo) []client.VMInfo {
-	list, survey, plans := make([]client.VMInfo, 0, len(s.VMs)), judge.SurveyOf(s, time.Now()), planner.Split(d, o)
+func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.Observed, kept map[string]*registry.VMInfo) []registry.VMInfo {
+	list, survey, plans := make([]registry.VMInfo, 0, len(s.VMs)), judge.SurveyOf(s, time.Now()), planner.Split(d, o)
 	for at := range s.VMs {
 		if v := &s.VMs[at]; kept[v.Name] != nil {
 			list = append(list, *kept[v.Name])
@@ -239,20 +239,20 @@ func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.
 }
 
 // VM describes one VM.
-func (rp *Reporter) VM(ctx context.Context, name string) (client.VMInfo, error) {
+func (rp *Reporter) VM(ctx context.Context, name string) (registry.VMInfo, error) {
 	s, v, err := rp.records.CurrentVM(ctx, name)
 	if err != nil {
-		return client.VMInfo{}, err
+		return registry.VMInfo{}, err
 	}
 	return rp.describe(s, v)
 }
 
-func (rp *Reporter) describe(s *registry.Snapshot, v client.VM) (client.VMInfo, error) {
+func (rp *Reporter) describe(s *registry.Snapshot, v registry.VM) (registry.VMInfo, error) {
 	now := time.Now()
 	survey := judge.SurveyFor(s, now, v)
 	plan, err := rp.planner.PlanVM(s, survey, v, now)
 	if err != nil {
-		return client.VMInfo{}, err
+		return registry.VMInfo{}, err
 	}
 	return rp.info(s, survey, v, plan), nil
 }

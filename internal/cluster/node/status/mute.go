@@ -124,7 +124,7 @@ func (rp *Reporter) Unmute(ctx context.Context, id string) (none struct{}, _ err
 		err = c.SaveNoted(ctx, s, s.Noted.Without(id))
 	default:
 		proof.Accepted = slices.DeleteFunc(slices.Clone(proof.Accepted), func(d client.Doubt) bool { return d == doubt })
-		err = c.SaveProof(ctx, s, v.Name, &proof)
+		err = c.SaveSide(ctx, s, v, &proof)
 	}
 	if err == nil {
 		rp.records.RecordRequest(ctx, c, m.VM, 0, "%s is no longer muted", id)
@@ -149,7 +149,7 @@ func (rp *Reporter) AcceptUnknown(ctx context.Context, name string) ([]client.An
 	if err := saveMutes(ctx, c, s, noted); err != nil {
 		return nil, err
 	}
-	if err := c.SaveProof(ctx, s, name, &proof); err != nil {
+	if err := c.SaveSide(ctx, s, v, &proof); err != nil {
 		return nil, err
 	}
 	for _, a := range accepted {

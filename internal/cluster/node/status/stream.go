@@ -15,7 +15,7 @@ import (
 // Publish sends what has changed since the last call to the event stream.
 func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) error {
 	kept := rp.dormant.keep(s, rp.health.View.Load())
-	d, o, err := rp.planner.PlanWithout(s, now, nil, func(v *client.VM) bool { return kept[v.Name] != nil })
+	d, o, err := rp.planner.PlanWithout(s, now, nil, func(v *registry.VM) bool { return kept[v.Name] != nil })
 	if err != nil {
 		return err
 	}

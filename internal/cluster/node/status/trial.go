@@ -45,7 +45,7 @@ func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot,
 
 // placeNew chooses the host for the first copy of a new VM's replicated disks: the host on which the
 // VM would start.
-func (rp *Reporter) placeNew(s *registry.Snapshot, v client.VM) (string, error) {
+func (rp *Reporter) placeNew(s *registry.Snapshot, v registry.VM) (string, error) {
 	i, err := rp.TryVM(s, v)
 	switch {
 	case err != nil:
@@ -57,16 +57,16 @@ func (rp *Reporter) placeNew(s *registry.Snapshot, v client.VM) (string, error) 
 }
 
 // TryVM describes what would happen if a new VM were started now.
-func (rp *Reporter) TryVM(s *registry.Snapshot, v client.VM) (client.VMInfo, error) {
+func (rp *Reporter) TryVM(s *registry.Snapshot, v registry.VM) (registry.VMInfo, error) {
 	if err := observe.CheckFree(s, v.Name); err != nil {
-		return client.VMInfo{}, err
+		return registry.VMInfo{}, err
 	}
 	v.Power = true
 	trial := *s
 	trial.VMs = append(slices.Clone(s.VMs), v)
 	d, o, err := rp.planner.PlanNew(&trial, v)
 	if err != nil {
-		return client.VMInfo{}, err
+		return registry.VMInfo{}, err
 	}
 	i := rp.info(&trial, judge.SurveyOf(&trial, time.Now()), v, planner.Split(d, o).Of(v.Name))
 	for _, a := range d.Actions {
@@ -79,12 +79,12 @@ func (rp *Reporter) TryVM(s *registry.Snapshot, v client.VM) (client.VMInfo, err
 
 // PlaceDisks chooses the host for a new VM's replicated disks. If the VM starts later, and no host could
 // run it now, that host needs only the space for them.
-func (rp *Reporter) PlaceDisks(s *registry.Snapshot, v client.VM, later bool) (string, error) {
+func (rp *Reporter) PlaceDisks(s *registry.Snapshot, v registry.VM, later bool) (string, error) {
 	host, err := rp.placeNew(s, v)
 	if err == nil || !later {
 		return host, err
 	}
 	v.Spec.CPUs, v.Spec.Memory = 1, 1<<20
-	v.Spec.SetNetworks(nil)
+	v.Spec.Cards = nil
 	return rp.placeNew(s, v)
 }

@@ -13,18 +13,19 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/controller"
+	"tandem/internal/cluster/registry"
 )
 
 // goals are what a client can wait for. A VM that does not exist meets only client.UntilGone.
-var goals = map[client.Until]func(client.VMInfo) bool{
-	client.UntilFilled: func(v client.VMInfo) bool { return v.Filling == nil },
-	client.UntilRunning: func(v client.VMInfo) bool {
+var goals = map[client.Until]func(registry.VMInfo) bool{
+	client.UntilFilled: func(v registry.VMInfo) bool { return v.Filling == nil },
+	client.UntilRunning: func(v registry.VMInfo) bool {
 		return v.Power && v.Primary != nil && v.Primary.State == cluster.Running.String()
 	},
-	client.UntilProtected: func(v client.VMInfo) bool { return v.Power && v.Protected && v.BackupsReady >= v.BackupsWanted },
-	client.UntilPaired:    func(v client.VMInfo) bool { return v.Power && v.Paired && v.BackupsReady >= v.BackupsWanted },
-	client.UntilOff:       client.VMInfo.Off,
-	client.UntilGone:      func(client.VMInfo) bool { return false },
+	client.UntilProtected: func(v registry.VMInfo) bool { return v.Power && v.Protected && v.BackupsReady >= v.BackupsWanted },
+	client.UntilPaired:    func(v registry.VMInfo) bool { return v.Power && v.Paired && v.BackupsReady >= v.BackupsWanted },
+	client.UntilOff:       registry.VMInfo.Off,
+	client.UntilGone:      func(registry.VMInfo) bool { return false },
 }
 
 // Await returns a VM as soon as it reaches the goal in the query. It keeps waiting while etcd does not answer.

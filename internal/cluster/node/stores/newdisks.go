@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nbd"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/store/wire"
 )
 
@@ -25,27 +24,27 @@ type newDisks struct {
 }
 
 // MakeDisks creates those disks of a VM that do not exist yet.
-func MakeDisks(ctx context.Context, s *client.Spec) (made newDisks, err error) {
+func MakeDisks(ctx context.Context, s *vmspec.Spec) (made newDisks, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
-	for i := range min(len(s.Sizes), len(s.Disks)) {
+	for i := range s.Disks {
 		disk := s.Disks[i].Address()
-		if !nbd.IsURL(disk) || s.Sizes[i] == 0 {
+		if !s.Disks[i].InStore() || s.Disks[i].Size == 0 {
 			continue
 		}
 		switch d, err := nbd.DialReader(ctx, disk, func() {}); {
 		case err == nil:
 			has := d.Size()
 			d.Close()
-			if has < s.Sizes[i] {
+			if has < s.Disks[i].Size {
 				made.drop()
-				return newDisks{}, api.Refuse("disk %s already exists and has %d MiB, not %d: omit the size, or grow the disk first with tandem store resize", disk, has>>20, s.Sizes[i]>>20)
+				return newDisks{}, api.Refuse("disk %s already exists and has %d MiB, not %d: omit the size, or grow the disk first with tandem store resize", disk, has>>20, s.Disks[i].Size>>20)
 			}
 			continue
 		case !nbd.Absent(err):
 			continue // The server can't be asked, so the requested size is trusted.
 		}
-		if err := nbd.Make(ctx, disk, s.Sizes[i]); err != nil {
+		if err := nbd.Make(ctx, disk, s.Disks[i].Size); err != nil {
 			made.drop()
 			return newDisks{}, api.Refuse("%w", err)
 		}
@@ -56,10 +55,10 @@ func MakeDisks(ctx context.Context, s *client.Spec) (made newDisks, err error) {
 
 // DropUnused deletes the disks again, because the VM v could not be created. It spares those that a simultaneous request has
 // given to another VM, which may have the same name.
-func (m newDisks) DropUnused(ctx context.Context, s *registry.Snapshot, v client.VM) {
-	isOther := func(o client.VM) bool { return o.Name != v.Name || !o.Made.Equal(v.Made) }
+func (m newDisks) DropUnused(ctx context.Context, s *registry.Snapshot, v registry.VM) {
+	isOther := func(o registry.VM) bool { return !o.Is(v) }
 	m.disks = slices.DeleteFunc(slices.Clone(m.disks), func(disk string) bool {
-		_, used := UsedBy(ctx, s, "", client.Disk(disk), isOther)
+		_, used := UsedBy(ctx, s, "", volume.Parse(disk), isOther)
 		return used
 	})
 	m.drop()
@@ -90,15 +89,15 @@ func RemoveDisk(ctx context.Context, disk string) error {
 }
 
 // MakeAll creates the disks in some slots. None of them may exist.
-func MakeAll(ctx context.Context, s client.Spec, slots []int) (made newDisks, err error) {
+func MakeAll(ctx context.Context, s vmspec.Spec, slots []int) (made newDisks, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
 	for _, i := range slots {
 		disk := s.Disks[i].Address()
-		if site.IsReplicated(disk) { // The host that fills a replicated disk also creates it.
+		if s.Disks[i].IsReplicated() { // The host that fills a replicated disk also creates it.
 			continue
 		}
-		if err := nbd.Make(ctx, disk, s.Sizes[i]); err != nil {
+		if err := nbd.Make(ctx, disk, s.Disks[i].Size); err != nil {
 			made.drop()
 			return newDisks{}, api.Refuse("%w; choose another location with --disk", err)
 		}
@@ -108,12 +107,12 @@ func MakeAll(ctx context.Context, s client.Spec, slots []int) (made newDisks, er
 }
 
 // CheckNewDisk refuses a disk that an import won't be able to make.
-func CheckNewDisk(ctx context.Context, disk client.Disk) error {
-	if vmspec.IsNewReplicated(disk) {
+func CheckNewDisk(ctx context.Context, disk volume.Disk) error {
+	if disk.IsNew() {
 		return nil
 	}
 	address := disk.Address()
-	if !nbd.IsURL(address) {
+	if !disk.InStore() {
 		return fmt.Errorf("--disk %s: give 'replicated', or the nbd:// address of a new disk in a store", disk)
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTime)

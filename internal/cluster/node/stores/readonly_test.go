@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/store"
 	"tandem/internal/services/store/wire"
 )
@@ -33,7 +34,7 @@ func TestDiskInUseIsNotReadOnly(t *testing.T) {
 	}
 	defer user.Close()
 	for _, e := range exports {
-		if got := ReadOnlyDisk(t.Context(), at+e.Name); got != e.ReadOnly {
+		if got := ReadOnlyDisk(t.Context(), volume.Parse(at+e.Name)); got != e.ReadOnly {
 			t.Errorf("%s is read-only: %v", e.Name, got)
 		}
 	}

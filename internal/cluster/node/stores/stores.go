@@ -7,19 +7,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nbd"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // Two VMs that write to one disk corrupt it. The rule: a writable disk belongs to one VM, unless all its VMs share it on purpose.
@@ -28,17 +24,17 @@ import (
 // Other NBD servers have no such owner, so only the first check protects their disks.
 
 // UsedBy finds a VM other than vm that has a disk, among the VMs for which counts is true.
-func UsedBy(ctx context.Context, s *registry.Snapshot, vm string, disk client.Disk, counts func(client.VM) bool) (by client.VM, found bool) {
+func UsedBy(ctx context.Context, s *registry.Snapshot, vm string, disk volume.Disk, counts func(registry.VM) bool) (by registry.VM, found bool) {
 	if disk.IsEmpty() {
 		return by, false
 	}
-	at := specs.PlaceOf(disk)
+	at := disk.Volume().Location()
 	for _, v := range s.VMs {
 		if v.Name == vm || !counts(v) {
 			continue
 		}
 		for _, d := range v.AllDisks() {
-			if !d.IsEmpty() && !(vmspec.SharesDisk(d) && vmspec.SharesDisk(disk)) && specs.PlaceOf(d).Is(ctx, at) {
+			if !d.IsEmpty() && !(d.HasManyWriters() && disk.HasManyWriters()) && d.Volume().Location().Is(ctx, at) {
 				return v, true
 			}
 		}
@@ -50,29 +46,29 @@ func UsedBy(ctx context.Context, s *registry.Snapshot, vm string, disk client.Di
 var ErrLeaving = errors.New("which is being deleted: try again in a moment")
 
 // CheckUnused refuses disks that another VM in the records has.
-func CheckUnused(ctx context.Context, s *registry.Snapshot, vm string, disks ...client.Disk) error {
+func CheckUnused(ctx context.Context, s *registry.Snapshot, vm string, disks ...volume.Disk) error {
 	for _, d := range disks {
-		by, used := UsedBy(ctx, s, vm, d, func(client.VM) bool { return true })
+		by, used := UsedBy(ctx, s, vm, d, func(registry.VM) bool { return true })
 		switch {
-		case !used || ReadOnlyDisk(ctx, d.Address()):
+		case !used || ReadOnlyDisk(ctx, d):
 		case by.Deleted:
 			return api.Refuse("disk %s is in use by the VM %s, %w", d, by.Name, ErrLeaving)
 		default:
 			return api.Refuse("disk %s belongs to the VM %s, and two VMs that write to one disk would corrupt it. Use another disk, or detach it from "+
-				"%s first with tandem disk detach. To share a cluster file system, create both VMs with --disk %s,%s", d.Address(), by.Name, by.Name, d.Address(), vmspec.ManyWriters)
+				"%s first with tandem disk detach. To share a cluster file system, create both VMs with --disk %s,writers=many", d.Address(), by.Name, by.Name, d.Address())
 		}
 	}
 	return nil
 }
 
 // ReadOnlyDisk reports whether nobody can write to an export, as is usual for an installation image.
-func ReadOnlyDisk(ctx context.Context, disk string) bool {
-	if !nbd.IsURL(disk) {
+func ReadOnlyDisk(ctx context.Context, disk volume.Disk) bool {
+	if !disk.InStore() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
-	is, err := nbd.IsReadOnly(ctx, disk)
+	is, err := nbd.IsReadOnly(ctx, disk.Address())
 	return err == nil && is
 }
 
@@ -81,10 +77,11 @@ const storeTime = 5 * time.Second
 
 // release asks a store to free a disk that no VM in the records has. The store may still reserve it for a VM that was deleted,
 // or from which it was detached. If the store names a VM that the records never had, an operator must decide.
-func release(ctx context.Context, s *registry.Snapshot, vm, disk string) error {
-	if !nbd.IsURL(disk) {
+func release(ctx context.Context, s *registry.Snapshot, vm string, of volume.Disk) error {
+	if !of.InStore() {
 		return nil
 	}
+	disk := of.Address()
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
 	d, err := nbd.DialReader(ctx, disk, func() {})
@@ -101,7 +98,7 @@ func release(ctx context.Context, s *registry.Snapshot, vm, disk string) error {
 	case owner.Realm != s.Identity.ID:
 		return api.Refuse("disk %s belongs to the VM %s, which is not in this cluster: if that VM no longer exists, run 'tandem store free %s' and try again", disk, owner.VM, disk)
 	}
-	if v, is := s.VM(owner.VM); is && slices.ContainsFunc(v.Spec.Disks, func(e client.Disk) bool { return specs.PlaceOf(e).Disk == specs.PlaceOf(client.Disk(disk)).Disk }) {
+	if v, is := s.VM(owner.VM); is && slices.ContainsFunc(v.Spec.Disks, func(e volume.Disk) bool { return e.Volume().Location().Name == of.Volume().Location().Name }) {
 		return api.Refuse("disk %s belongs to the VM %s, which uses it under another address", disk, owner.VM)
 	}
 	if v, _ := s.VM(owner.VM); v.Spec.DeletionProtection {
@@ -126,68 +123,39 @@ func OwnedBy(ctx context.Context, s *registry.Snapshot, vm, disk string) bool {
 }
 
 // Acquire checks that no other VM has some disks, and frees them in their stores.
-func Acquire(ctx context.Context, s *registry.Snapshot, vm string, disks ...client.Disk) error {
+func Acquire(ctx context.Context, s *registry.Snapshot, vm string, disks ...volume.Disk) error {
 	err := CheckUnused(ctx, s, vm, disks...)
 	for i := 0; i < len(disks) && err == nil; i++ {
-		err = release(ctx, s, vm, disks[i].Address())
+		err = release(ctx, s, vm, disks[i])
 	}
 	return err
 }
 
 // CheckStartable refuses to start a VM whose disk another VM is using.
-func CheckStartable(ctx context.Context, s *registry.Snapshot, v client.VM) error {
+func CheckStartable(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
 	for _, d := range v.Spec.Disks {
-		by, used := UsedBy(ctx, s, v.Name, d, func(o client.VM) bool { return o.Power })
-		if used && !ReadOnlyDisk(ctx, d.Address()) {
+		by, used := UsedBy(ctx, s, v.Name, d, func(o registry.VM) bool { return o.Power })
+		if used && !ReadOnlyDisk(ctx, d) {
 			return api.Refuse("disk %s of %s is in use by the VM %s: stop that VM first, or give each VM its own disk", d.Address(), v.Name, by.Name)
 		}
 	}
 	return nil
 }
 
-// SizeAt asks a server for the size of a disk in bytes, whoever owns the disk.
-func SizeAt(ctx context.Context, disk string) (uint64, error) {
-	d, err := nbd.DialReader(ctx, disk, func() {})
-	if errors.Is(err, nbd.ErrUnfenced) {
-		d, err = nbd.Dial(ctx, disk, 0, func() {})
-	}
-	if err != nil {
-		return 0, api.Refuse("%w; check that tandem store is reachable and serves this disk", err)
-	}
-	defer d.Close()
-	return d.Size(), nil
-}
-
-// SizeOf returns the size of a block device of this host, in bytes.
-func SizeOf(device string) (uint64, error) {
-	f, err := os.Open(device)
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	size, err := f.Seek(0, io.SeekEnd)
-	return uint64(size), err
-}
-
 // Measure notes the sizes of a VM's disks. That is impossible later, because the disks of a running VM answer only its
 // primary.
-func Measure(ctx context.Context, s *client.Spec) error {
+func Measure(ctx context.Context, s *vmspec.Spec) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	s.Sizes = slices.Concat(s.Sizes, make([]uint64, max(0, len(s.Disks)-len(s.Sizes))))
-	for i, url := range s.Disks {
-		if url.IsEmpty() || vmspec.IsReplicated(url) || s.Sizes[i] > 0 {
+	s.Disks = slices.Clone(s.Disks)
+	for i, d := range s.Disks {
+		if d.Size > 0 {
 			continue
 		}
-		var err error
-		if device, is := site.Device(url.Address()); is {
-			if s.Sizes[i], err = SizeOf(device); err != nil {
-				return fmt.Errorf("disk %s: %w; every host must have the device under this path", url, err)
-			}
-			continue
-		}
-		if s.Sizes[i], err = SizeAt(ctx, url.Address()); err != nil {
+		if s.Disks[i].Size, err = d.Volume().Measure(ctx); err != nil && d.InStore() {
 			return fmt.Errorf("%w; or give --disk-size to create the disks that are missing", err)
+		} else if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -195,10 +163,11 @@ func Measure(ctx context.Context, s *client.Spec) error {
 
 // Inherit frees a disk that a store reserves for the same VM in a former cluster, and returns the newest epoch that the disk
 // has seen.
-func Inherit(ctx context.Context, cluster, vm, disk string, force bool) (epoch uint64, err error) {
-	if !nbd.IsURL(disk) {
+func Inherit(ctx context.Context, cluster, vm string, of volume.Disk, force bool) (epoch uint64, err error) {
+	if !of.InStore() {
 		return 0, nil
 	}
+	disk := of.Address()
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
 	d, err := nbd.DialReader(ctx, disk, func() {})

@@ -13,7 +13,9 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/store"
 	"tandem/internal/services/store/wire"
 )
@@ -21,12 +23,12 @@ import (
 // A second VM is refused a disk by the name of the first; VMs that share one on purpose,
 // and VMs that take turns, are not refused.
 func TestVacant(t *testing.T) {
-	vm := func(name string, power bool, disks ...string) client.VM {
-		return client.VM{Name: name, Power: power, Spec: client.Spec{Disks: registry.Disks(disks)}}
+	vm := func(name string, power bool, disks ...string) registry.VM {
+		return registry.VM{Name: name, Power: power, Spec: vmspec.Spec{Disks: volume.ParseAll(disks)}}
 	}
-	s := &registry.Snapshot{VMs: []client.VM{
+	s := &registry.Snapshot{VMs: []registry.VM{
 		vm("web", true, "nbd://127.0.0.1:1/web", client.EmptyDrive), vm("off", false, "block:/dev/none"),
-		vm("many", true, "nbd://127.0.0.1:1/many,writers=many"), {Name: "gone", Deleted: true, Spec: client.Spec{Disks: []client.Disk{"nbd://127.0.0.1:1/gone"}}},
+		vm("many", true, "nbd://127.0.0.1:1/many,writers=many"), {Name: "gone", Deleted: true, Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{"nbd://127.0.0.1:1/gone"}})},
 	}}
 	for disk, by := range map[string]string{
 		"nbd://127.0.0.1:1/web,reads=backup":  "web",
@@ -37,12 +39,12 @@ func TestVacant(t *testing.T) {
 		"nbd://127.0.0.1:1/free":              "",
 		client.EmptyDrive:                     "",
 	} {
-		err := CheckUnused(t.Context(), s, "new", client.Disk(disk))
+		err := CheckUnused(t.Context(), s, "new", volume.Parse(client.Disk(disk)))
 		if (err != nil) != (by != "") || by != "" && !strings.Contains(err.Error(), "the VM "+by) {
 			t.Errorf("%s: %v, it belongs to %q", disk, err, by)
 		}
 	}
-	if err := CheckUnused(t.Context(), s, "web", "nbd://127.0.0.1:1/web"); err != nil {
+	if err := CheckUnused(t.Context(), s, "web", volume.Parse("nbd://127.0.0.1:1/web")); err != nil {
 		t.Errorf("a VM's own disk: %v", err)
 	}
 	if err := CheckStartable(t.Context(), s, vm("new", false, "nbd://127.0.0.1:1/web")); err == nil || !strings.Contains(err.Error(), "in use by the VM web") {
@@ -86,27 +88,27 @@ func TestVacate(t *testing.T) {
 	}
 	s := &registry.Snapshot{Identity: registry.Identity{ID: "here"}}
 	use("here", "old")
-	s.VMs = []client.VM{{Name: "old", Spec: client.Spec{Disks: []client.Disk{"nbd://another-name/disk"}}}}
-	if err := release(ctx, s, "new", disk); err == nil || !strings.Contains(err.Error(), "another address") {
+	s.VMs = []registry.VM{{Name: "old", Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{"nbd://another-name/disk"}})}}
+	if err := release(ctx, s, "new", volume.Parse(disk)); err == nil || !strings.Contains(err.Error(), "another address") {
 		t.Errorf("the disk of a VM that has it by another address: %v", err)
 	}
 	s.VMs = nil
-	if err := release(ctx, s, "new", disk); err != nil {
+	if err := release(ctx, s, "new", volume.Parse(disk)); err != nil {
 		t.Errorf("the disk of a VM that was deleted: %v", err)
 	}
 	use("elsewhere", "new")
-	if err := release(ctx, s, "new", disk); err == nil || !strings.Contains(err.Error(), "tandem store free "+disk) {
+	if err := release(ctx, s, "new", volume.Parse(disk)); err == nil || !strings.Contains(err.Error(), "tandem store free "+disk) {
 		t.Errorf("the disk of a VM of another cluster: %v", err)
 	}
 	// A backup of that cluster says that it is gone, and which VM had the disk.
-	if _, err := Inherit(ctx, "elsewhere", "other", disk, false); err != nil {
+	if _, err := Inherit(ctx, "elsewhere", "other", volume.Parse(disk), false); err != nil {
 		t.Error(err)
 	}
-	if err := release(ctx, s, "new", disk); err == nil {
+	if err := release(ctx, s, "new", volume.Parse(disk)); err == nil {
 		t.Error("another VM of the backup gets the disk")
 	}
-	epoch, err := Inherit(ctx, "elsewhere", "new", disk, false)
-	if err := errors.Join(err, release(ctx, s, "new", disk)); err != nil || epoch != 3 {
+	epoch, err := Inherit(ctx, "elsewhere", "new", volume.Parse(disk), false)
+	if err := errors.Join(err, release(ctx, s, "new", volume.Parse(disk))); err != nil || epoch != 3 {
 		t.Errorf("the VM itself: epoch %d, %v", epoch, err)
 	}
 }

@@ -99,7 +99,7 @@ func (r *Run) SetResult(v any) {
 }
 
 // EndWith has the task undone if the VM is deleted. It is for a task whose VM did not exist yet when the task began.
-func (r *Run) EndWith(v client.VM) { r.change(func(t *registry.Task) { t.Made = v.Made }) }
+func (r *Run) EndWith(v registry.VM) { r.change(func(t *registry.Task) { t.Made = v.Made }) }
 
 // Save records the Work in the middle of a phase.
 func (r *Run) Save(ctx context.Context) error { return r.save(ctx, func(*registry.Task) {}) }

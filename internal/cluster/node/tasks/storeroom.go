@@ -7,13 +7,12 @@ import (
 	"net/http"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/host/nbd"
+	"tandem/internal/host/volume"
 )
 
 // checkStores fails if a store lacks the space that a task is about to reserve. A server that does not report its space passes.
@@ -46,11 +45,9 @@ func checkStores(ctx context.Context, s *registry.Snapshot, id string, n registr
 
 // inStoreOf adds up the bytes that n needs in the store that has the given disk.
 func inStoreOf(disk string, n registry.Need) (sum uint64) {
-	store := specs.PlaceOf(client.Disk(disk))
+	server := volume.Of(disk).Location().Server()
 	for other, bytes := range n.Stores {
-		at := specs.PlaceOf(client.Disk(other))
-		at.Disk = store.Disk // Compare only the servers.
-		if at == store {
+		if volume.Of(other).Location().Server() == server {
 			sum += bytes
 		}
 	}

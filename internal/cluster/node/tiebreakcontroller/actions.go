@@ -14,7 +14,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/tiebreak"
 )
 
@@ -76,7 +75,7 @@ func (ct *Controller) carryOut(ctx context.Context, a tiebreak.Action, other str
 // may be restored from a backup without the disks. The reservation would then be released as unused, although the disks have
 // newer writes.
 func (ct *Controller) give(vm string, cl registry.Claim) error {
-	if v, _ := ct.Records.Last().VM(vm); v.Name == "" || specs.MayFork(v.Spec) {
+	if v, _ := ct.Records.Last().VM(vm); v.Name == "" || v.Spec.MayFork() {
 		text, _ := json.Marshal(cl) // it has nothing that could fail
 		if err := ct.Local.OnDrive(func() error { return ct.Local.DiskDir(vm).NoteAlone(text) }); err != nil {
 			return err
@@ -144,7 +143,7 @@ func (ct *Controller) endBackup(ctx context.Context, c *etcd.Client, a tiebreak.
 // etcd.ErrChanged while the reservation must stay.
 func (ct *Controller) fork(ctx context.Context, c *etcd.Client, s *registry.Snapshot, vm string, cl registry.Claim) error {
 	v, _ := s.VM(vm)
-	if !specs.MayFork(v.Spec) {
+	if !v.Spec.MayFork() {
 		return nil
 	}
 	if slices.ContainsFunc(observe.CurrentHosts(s, v), func(h string) bool { return h != ct.Records.Self() && !isOff(s, h) }) {

@@ -23,7 +23,8 @@ import (
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/tiebreak"
-	"tandem/internal/host/site"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/volume"
 )
 
 // plainForks knows of no copy that is waiting.
@@ -103,14 +104,14 @@ func TestOverruleWaitsForReport(t *testing.T) {
 			}
 			return s
 		}
-		claim, disk := registry.Claim{Epoch: 1, Owner: "primary", Node: "a", Reserved: true}, site.NewReplicated()
+		claim, disk := registry.Claim{Epoch: 1, Owner: "primary", Node: "a", Reserved: true}, volume.NewReplicated().Address()
 		if err := k.client.ReplaceClaim(t.Context(), load(), "db", claim); err != nil {
 			t.Fatal(err)
 		}
 		for _, reported := range [][]registry.Claim{{claim}, nil} {
 			s, files := load(), registry.DiskFiles{Disks: map[string]registry.DiskFile{disk: {}}, Claims: reported}
 			s.Nodes, s.Storage = []client.Node{{Name: "b"}}, map[string]registry.Storage{"b": {VMs: map[string]registry.DiskFiles{"db": files}}}
-			s.VMs, k.view = []client.VM{{Name: "db", Spec: client.Spec{Disks: []client.Disk{client.Disk(disk)}}}}, s
+			s.VMs, k.view = []registry.VM{{Name: "db", Spec: vmspec.Parse(client.Spec{Disks: []client.Disk{client.Disk(disk)}})}}, s
 			err := k.write(t.Context(), tiebreak.Action{Kind: tiebreak.Overrule, VM: "db", Claim: registry.Claim{Epoch: 1, Owner: "primary", Node: "a"}})
 			if got := load().Claims["db"].Reserved; got != (reported != nil) || errors.Is(err, etcd.ErrChanged) != got {
 				t.Errorf("the disks are current for %v, and the reservation remains: %v; %v", reported, got, err)

@@ -23,21 +23,21 @@ import (
 	"tandem/internal/cluster/ocf"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
+	"tandem/internal/host/volume"
 )
 
 // Rules implements etcd.Rules.
 type Rules struct{}
 
 // VM checks a VM's new cards and disks.
-func (Rules) VM(ctx context.Context, s *registry.Snapshot, v client.VM) (takes bool, err error) {
+func (Rules) VM(ctx context.Context, s *registry.Snapshot, v registry.VM) (takes bool, err error) {
 	was, _ := s.VM(v.Name)
-	cards := gained(specs.CardsOf(v), specs.CardsOf(was), func(c nic.Card) string { return fmt.Sprint(c.Network().String(), c.VLAN, c.MAC) })
+	cards := gained(v.Cards(), was.Cards(), func(c nic.Card) string { return fmt.Sprint(c.Network().String(), c.VLAN, c.MAC) })
 	if len(cards) > 0 {
 		err = specs.CheckCards(s, v)
 	}
-	disks := slices.DeleteFunc(gained(v.AllDisks(), was.AllDisks(), client.Disk.Address), client.Disk.IsEmpty)
+	disks := slices.DeleteFunc(gained(v.AllDisks(), was.AllDisks(), volume.Disk.Address), volume.Disk.IsEmpty)
 	err = cmp.Or(err, stores.CheckUnused(ctx, s, v.Name, disks...))
 	if scope := api.Who(ctx).Scope; scope.Limited() && errors.As(err, new(client.Failure)) { // The error may name a VM that the token can't see.
 		err = scope.Refuse("use a MAC address, a tap device or a disk that is taken: choose another")
@@ -64,7 +64,7 @@ func (Rules) Node(s *registry.Snapshot, n client.Node) (takes bool, _ error) {
 	}
 	address, _ := netip.ParseAddr(n.Address) // no card has the zero value
 	for _, v := range s.VMs {
-		if card, _ := vmspec.Route(v.Spec); card.Owns(address.Unmap()) {
+		if card, _ := v.Spec.Route(); card.Owns(address.Unmap()) {
 			return true, api.Failf(http.StatusConflict, "%v is a routed address of the VM %s: give this host an address of its own", address, v.Name)
 		}
 	}
@@ -74,10 +74,10 @@ func (Rules) Node(s *registry.Snapshot, n client.Node) (takes bool, _ error) {
 // Agents checks the agents that a VM gets: each needs its address and its servers, and must not undo the work of another VM's agent.
 func (Rules) Agents(s *registry.Snapshot, vm string, r registry.AddressAgents) (takes bool, _ error) {
 	v, _ := s.VM(vm)
-	card, _ := vmspec.Route(v.Spec)
+	card, _ := v.Spec.Route()
 	added := gained(r.Agents, s.AddressAgents[vm].Agents, func(a registry.AddressAgent) string { return a.ID })
 	for _, a := range added {
-		if v.Deleted || !v.Made.Equal(r.Made) || !slices.Contains(card.Public(), a.Public.Address) || !slices.Equal(a.Servers, s.ServerNames()) {
+		if v.Deleted || !slices.Contains(card.Public(), a.Public.Address) || !slices.Equal(a.Servers, s.ServerNames()) {
 			return true, etcd.ErrChanged
 		}
 		for _, other := range s.VMs {

@@ -17,6 +17,8 @@ import (
 	"tandem/internal/cluster/etcd/etcdtest"
 	"tandem/internal/cluster/node/unique"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 )
 
 type write func(context.Context, *etcd.Client, *registry.Snapshot) error
@@ -24,11 +26,11 @@ type write func(context.Context, *etcd.Client, *registry.Snapshot) error
 func create(name, network string, disks ...client.Disk) write {
 	return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 		made := time.Unix(int64(len(network)), 0)
-		return c.CreateVM(ctx, s, client.VM{Name: name, Made: made, Spec: client.Spec{Network: network, Disks: disks}}, registry.Secrets{})
+		return c.CreateVM(ctx, s, registry.VM{Name: name, Made: made, Spec: vmspec.Parse(client.Spec{Network: network, Disks: disks})}, registry.Secrets{})
 	}
 }
 
-func change(name string, edit func(*client.VM)) write {
+func change(name string, edit func(*registry.VM)) write {
 	return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 		v, _ := s.VM(name)
 		edit(&v)
@@ -37,7 +39,7 @@ func change(name string, edit func(*client.VM)) write {
 }
 
 func connect(name, network string) write {
-	return change(name, func(v *client.VM) { v.Spec.Network = network })
+	return change(name, func(v *registry.VM) { v.Spec.Cards = nic.Cards([]string{network}) })
 }
 
 func join(name, address string) write {
@@ -50,7 +52,7 @@ func setAgent(vm, address, routeName string) write {
 	return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
 		v, _ := s.VM(vm)
 		a := client.AddressAgent{Agent: "ocf:heartbeat:gcp-vpc-move-route", Address: netip.MustParseAddr(address), Parameters: map[string]string{"route_name": routeName}}
-		return c.SaveAddressAgents(ctx, s, vm, &registry.AddressAgents{Made: v.Made, Agents: []registry.AddressAgent{{ID: vm, Public: a, Servers: s.ServerNames()}}})
+		return c.SaveSide(ctx, s, v, &registry.AddressAgents{Agents: []registry.AddressAgent{{ID: vm, Public: a, Servers: s.ServerNames()}}})
 	}
 }
 
@@ -82,7 +84,9 @@ func start(t *testing.T, writes ...write) *etcd.Client {
 // Two requests have read the records before either has written. The second is refused if it wants the same thing, and otherwise succeeds.
 func TestSimultaneousWrites(t *testing.T) {
 	const mac, disk = ",bridge=br0,mac=02:00:00:00:00:01", client.Disk("block:/dev/shared")
-	attach := change("one", func(v *client.VM) { v.PutChange(client.HardwareChange{ID: "1", Kind: client.ChangeAttach, Disk: disk}) })
+	attach := change("one", func(v *registry.VM) {
+		v.PutChange(client.HardwareChange{ID: "1", Kind: client.ChangeAttach, Disk: disk})
+	})
 	for _, c := range []struct {
 		first, second write
 		want          string
@@ -122,7 +126,7 @@ func TestSimultaneousWrites(t *testing.T) {
 func TestStoredDuplicates(t *testing.T) {
 	const network = "tap:t,bridge=br0,mac=02:00:00:00:00:01"
 	c := start(t, create("one", network, "block:/dev/shared"), create("two", network, "block:/dev/shared"))
-	if err := change("two", func(v *client.VM) { v.Power = true })(t.Context(), c, load(t, c)); err != nil {
+	if err := change("two", func(v *registry.VM) { v.Power = true })(t.Context(), c, load(t, c)); err != nil {
 		t.Error(err)
 	}
 }

@@ -11,13 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // leftover is one host's copies of some disks that no VM keeps.
@@ -35,11 +33,11 @@ type adoption struct {
 
 // planAdoption finds the existing replicated disks that a new VM names, and replaces them in its
 // definition by new ones of the same size.
-func (cr *Creator) planAdoption(ctx context.Context, spec *client.Spec) (a adoption, err error) {
-	if !slices.ContainsFunc(spec.Disks, vmspec.HasReplicatedAddress) {
+func (cr *Creator) planAdoption(ctx context.Context, spec *vmspec.Spec) (a adoption, err error) {
+	addresses := spec.ReplicatedDisks()
+	if len(addresses) == 0 {
 		return a, nil
 	}
-	addresses := specs.ReplicatedDisks(*spec)
 	disks.AwaitClosed(ctx, cr.records, addresses...)
 	_, s, err := cr.records.Load(ctx)
 	if err != nil {
@@ -56,12 +54,11 @@ func (cr *Creator) planAdoption(ctx context.Context, spec *client.Spec) (a adopt
 	if a.leftover, err = newestLeftover(s, addresses); err != nil {
 		return a, err
 	}
-	a.disks, spec.Disks = map[int]string{}, slices.Clone(spec.Disks)
+	a.disks = map[int]string{}
 	for slot, disk := range spec.Disks {
-		if site.IsReplicated(disk.Address()) {
-			address := disk.Address()
-			a.disks[slot], spec.Sizes[slot] = address, a.files.Disks[address].Size
-			spec.Disks[slot] = disk.At(vmspec.Replicated)
+		if address := disk.Address(); slices.Contains(addresses, address) {
+			a.disks[slot] = address
+			spec.PutDisk(slot, disk.At(volume.Replicated{}), a.files.Disks[address].Size)
 		}
 	}
 	return a, nil
@@ -115,8 +112,8 @@ func (a adoption) without(slots []int) []int {
 	return slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return a.disks[slot] != "" })
 }
 
-// addTo has the first filling of a VM adopt the disks.
-func (a adoption) addTo(f *disks.Filling, v client.VM) {
+// addTo has the first job of a VM adopt the disks.
+func (a adoption) addTo(f *disks.Job, v registry.VM) {
 	f.Adopt = a.disks
 	for _, slot := range slices.Sorted(maps.Keys(a.disks)) {
 		f.Made = append(f.Made, v.Spec.Disks[slot].Address())

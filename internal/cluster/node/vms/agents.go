@@ -9,18 +9,16 @@ import (
 	"net/netip"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 )
 
 // saveWithAgents stores a changed VM. If its routed addresses have changed, its address agents change in the same transaction.
-func (ed *Editor) saveWithAgents(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+func (ed *Editor) saveWithAgents(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
 	stored, _ := s.VM(v.Name)
-	now, _ := vmspec.Route(v.Spec)
-	was, _ := vmspec.Route(stored.Spec)
+	now, _ := v.Spec.Route()
+	was, _ := stored.Spec.Route()
 	if slices.Equal(was.Public(), now.Public()) {
 		return c.SaveVM(ctx, s, v)
 	}

@@ -45,7 +45,7 @@ func (cr *Creator) Backup(ctx context.Context, key seal.PublicKey) (client.Backu
 	if err := cr.backUpSecrets(ctx, c, s, &b, key); err != nil {
 		return client.Backup{}, err
 	}
-	b.Variables, err = cr.backUpVariables(ctx, b.VMs)
+	b.Variables, err = cr.backUpVariables(ctx, registry.ParseVMs(b.VMs))
 	return b, err
 }
 
@@ -57,8 +57,8 @@ func BackupOf(d *etcd.Dump) (client.Backup, error) {
 	}
 	b := definitionsOf(s)
 	b.Variables = map[string]client.Variables{}
-	for _, v := range b.VMs {
-		if specs.BootsPCFirmware(v.Spec) {
+	for _, v := range registry.ParseVMs(b.VMs) {
+		if v.Spec.PCFirmware {
 			b.Variables[v.Name] = d.Variables(v.Name)
 		}
 	}
@@ -69,12 +69,12 @@ func definitionsOf(s *registry.Snapshot) client.Backup {
 	b := client.Backup{Version: client.BackupVersion, Made: time.Now().UTC(), Cluster: s.Identity.ID, Epochs: map[string]uint64{}, VMs: []client.VM{}, Tokens: []client.APIToken{}, Schedules: map[string]client.Schedule{}, Copies: map[string]int{},
 		Verifications: map[string]client.VerifyScheduleRequest{}}
 	for _, v := range s.VMs {
-		f := s.Filling(v)
+		f := s.Provisioning(v)
 		beingCreated := f != nil && len(f.New) > 0
 		if v.Deleted || beingCreated {
 			continue
 		}
-		b.VMs, b.Epochs[v.Name] = append(b.VMs, v), s.Claims[v.Name].Epoch
+		b.VMs, b.Epochs[v.Name] = append(b.VMs, v.Text()), s.Claims[v.Name].Epoch
 		if r := s.Schedule(v); r != nil {
 			b.Schedules[v.Name] = observe.ScheduleOf(*r)
 		}
@@ -105,8 +105,8 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 	case q.VM == nil:
 		return nil, api.Refuse("nothing to restore: give a vm or a token from a cluster backup")
 	}
-	old := *q.VM
-	if err := specs.CheckStored(client.CreateRequest{Name: old.Name, Spec: old.Spec}); err != nil {
+	old := registry.ParseVM(*q.VM)
+	if err := specs.CheckStored(old.Name, old.Spec); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
 	if err := s.Free(old.Name); err != nil {
@@ -117,7 +117,7 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 	}
 	epoch := min(q.Epoch, maxEpoch) + observe.RestoreEpochs
 	for _, d := range old.Spec.Disks {
-		newest, err := stores.Inherit(ctx, q.Cluster, old.Name, d.Address(), q.Force)
+		newest, err := stores.Inherit(ctx, q.Cluster, old.Name, d, q.Force)
 		if err != nil {
 			return nil, err
 		}
@@ -131,9 +131,9 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 	if err := c.BeginAfter(ctx, s, old.Name, epoch, processes.NewToken()); err != nil {
 		return nil, err
 	}
-	v := client.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached,
+	v := registry.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached,
 		DiskChanges: old.DiskChanges, FormerSnapshots: old.FormerSnapshots, Variables: q.Variables}
-	start, replicated := v.Power, len(specs.ReplicatedDisks(v.Spec)) > 0
+	start, replicated := v.Power, len(v.Spec.ReplicatedDisks()) > 0
 	v.Power = start && !replicated // A VM with replicated disks stays off until its newest copy has been chosen.
 	if err := cr.register(ctx, c, s, v); err != nil {
 		return nil, err
@@ -146,8 +146,8 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 }
 
 // restoreReplicated gives a restored VM the newest copy of its replicated disks that the hosts have.
-func (cr *Creator) restoreReplicated(ctx context.Context, s *registry.Snapshot, v client.VM, had int, start bool) (client.VM, error) {
-	setPower := func(v *client.VM) { v.Power, v.Asked = start, v.Revision }
+func (cr *Creator) restoreReplicated(ctx context.Context, s *registry.Snapshot, v registry.VM, had int, start bool) (registry.VM, error) {
+	setPower := func(v *registry.VM) { v.Power, v.Asked = start, v.Revision }
 	host, err := newestCopy(s, v, had)
 	if err != nil {
 		if start { // The VM can't start without a current copy, but the status then shows it as down.
@@ -166,12 +166,12 @@ func (cr *Creator) restoreReplicated(ctx context.Context, s *registry.Snapshot, 
 
 // restoreScheduleAndTemplate restores a VM's schedule and its mark as a template. The schedule's list of snapshots is dropped,
 // because those were on the old hosts.
-func restoreScheduleAndTemplate(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, q client.RestoreRequest) (err error) {
+func restoreScheduleAndTemplate(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM, q client.RestoreRequest) (err error) {
 	if r := q.Schedule; r != nil {
-		err = c.SaveSchedule(ctx, s, v.Name, &registry.Schedule{Made: v.Made, Every: r.Every, Keep: r.Keep, Next: r.Next})
+		err = c.SaveSide(ctx, s, v, &registry.Schedule{Every: r.Every, Keep: r.Keep, Next: r.Next})
 	}
 	if q.Template {
-		err = errors.Join(err, c.SaveTemplate(ctx, s, v.Name, &registry.Template{Made: v.Made}))
+		err = errors.Join(err, c.SaveSide(ctx, s, v, &registry.Template{}))
 	}
 	return err
 }
@@ -193,13 +193,13 @@ func restoreToken(ctx context.Context, c *etcd.Client, t client.APIToken) error 
 }
 
 // backUpVariables returns the variables of all VMs that have any, by name.
-func (cr *Creator) backUpVariables(ctx context.Context, vms []client.VM) (all map[string]client.Variables, err error) {
+func (cr *Creator) backUpVariables(ctx context.Context, vms []registry.VM) (all map[string]client.Variables, err error) {
 	c, err := cr.records.Connected()
 	if err != nil {
 		return nil, err
 	}
 	for _, v := range vms {
-		if !specs.BootsPCFirmware(v.Spec) {
+		if !v.Spec.PCFirmware {
 			continue
 		}
 		if all == nil {
@@ -217,10 +217,10 @@ func (cr *Creator) backUpVariables(ctx context.Context, vms []client.VM) (all ma
 // The rule: without the old cluster's records, the copy whose mark names the highest epoch is the newest. That holds only if all
 // of the VM's copies are present, because a missing one may have a higher epoch, and only if no other copy names another owner of
 // the same epoch, because only the lost records knew which owner won. had is the number of copies that the VM had.
-func newestCopy(s *registry.Snapshot, v client.VM, had int) (host string, err error) {
+func newestCopy(s *registry.Snapshot, v registry.VM, had int) (host string, err error) {
 	var newest registry.Claim
 	rival := ""
-	copies, disks := 0, specs.ReplicatedDisks(v.Spec)
+	copies, disks := 0, v.Spec.ReplicatedDisks()
 	for _, h := range s.Nodes {
 		files := s.Storage[h.Name].VMs[v.Name]
 		if _, up := s.Alive[h.Name]; !up || !slices.ContainsFunc(disks, func(d string) bool { return files.HasAll([]string{d}) }) {

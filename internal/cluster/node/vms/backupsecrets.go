@@ -15,7 +15,6 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 )
 
 // backUpSecrets lists in a backup everything that has a secret. With a key, it also adds the secrets, encrypted with that key.
@@ -43,8 +42,8 @@ func (cr *Creator) backUpSecrets(ctx context.Context, c *etcd.Client, s *registr
 			Key: open(a.Key), AccessKey: open(a.AccessKey), SecretKey: open(a.SecretKey),
 			ArchiveSettings: client.ArchiveSettings{Proxy: new(open(a.Proxy)), UploadRate: &a.UploadRate, DownloadRate: &a.DownloadRate, Interval: &a.Interval}})
 	}
-	for _, v := range b.VMs {
-		card, _ := vmspec.Route(v.Spec)
+	for _, v := range registry.ParseVMs(b.VMs) {
+		card, _ := v.Spec.Route()
 		for _, address := range card.Addresses {
 			if a := s.AgentOf(v, address); a.ID != "" {
 				whole, err := a.Open(cr.records.OpenSecret)

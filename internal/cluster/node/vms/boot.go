@@ -8,17 +8,17 @@ import (
 	"fmt"
 	"slices"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 )
 
 // prepareBoot pins what a new VM boots, checks its bridge, and gives the hosts a moment to fetch the files.
 // A VM that does not start yet may name files that no host has; it is then not pinned.
-func (cr *Creator) prepareBoot(ctx context.Context, q *client.CreateRequest) (warnings []string, err error) {
+func (cr *Creator) prepareBoot(ctx context.Context, q *creation) (warnings []string, err error) {
 	_, s, err := cr.records.Load(ctx)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (cr *Creator) prepareBoot(ctx context.Context, q *client.CreateRequest) (wa
 	if err := specs.CheckHardware(q.Spec); err != nil {
 		return nil, api.Refuse("%w", err)
 	}
-	if q.Spec.Pins.DiskSize > 0 && !slices.ContainsFunc(q.Spec.Disks, func(d client.Disk) bool { return !d.IsEmpty() }) {
+	if q.Spec.Pins.DiskSize > 0 && !q.Spec.HasDisk() {
 		warnings = append(warnings, q.Name+" has no disk, so the image's disk is not used: create it with --disk replicated to get a copy")
 	}
 	if !q.DryRun {
@@ -63,19 +63,19 @@ func (cr *Creator) prepareBoot(ctx context.Context, q *client.CreateRequest) (wa
 }
 
 // makeRoomForSeed gives up an empty drive if the machine has no slot left for the cloud-init seed.
-func makeRoomForSeed(s *client.Spec) error {
+func makeRoomForSeed(s *vmspec.Spec) error {
 	if s.Pins.Seed == "" {
 		return nil
 	}
-	specs.DropDrives(s)
-	if vmspec.FreeSlots(*s) < 0 {
+	s.DropDrives()
+	if s.FreeSlots() < 0 {
 		return api.Refuse("the image %s has a cloud-init seed, which needs a device of its own: give the VM one disk fewer", s.Image)
 	}
 	return nil
 }
 
 // adoptHardware gives a new VM, which has been pinned, the hardware of its image.
-func adoptHardware(q *client.CreateRequest, findings []bootfiles.Finding) (warnings []string, err error) {
+func adoptHardware(q *creation, findings []bootfiles.Finding) (warnings []string, err error) {
 	s := &q.Spec
 	i := slices.IndexFunc(findings, func(f bootfiles.Finding) bool {
 		return s.Image != "" && f.Items[bootfiles.KindImage].Sum == s.Pins.Image
@@ -84,22 +84,22 @@ func adoptHardware(q *client.CreateRequest, findings []bootfiles.Finding) (warni
 		return nil, nil
 	}
 	h := findings[i].Items[bootfiles.KindImage].Hardware
-	if connected := len(s.Networks()); connected < len(h.MACs) {
+	if connected := len(s.Cards); connected < len(h.MACs) {
 		warnings = append(warnings, fmt.Sprintf("%d of the %d network cards of the image %s are not connected: give one --network for each, with tandem set %s while it is off",
 			len(h.MACs)-connected, len(h.MACs), s.Image, q.Name))
 	}
-	vmspec.Adopt(s, h, q.FromImage)
+	s.Adopt(h, q.FromImage)
 	if err := addImageDisks(s, 1+len(h.MoreDisks)); err != nil {
 		return nil, err
 	}
 	s.Disks = vmspec.OnBuses(s.Disks, h)
 	if len(h.MACs)+len(h.MoreDisks) > 0 {
-		specs.DropDrives(s)
-		if vmspec.FreeSlots(*s) < 0 {
-			return nil, api.Refuse("with the hardware of the image %s: %w", s.Image, vmspec.TooManyDevices(-vmspec.FreeSlots(*s)))
+		s.DropDrives()
+		if s.FreeSlots() < 0 {
+			return nil, api.Refuse("with the hardware of the image %s: %w", s.Image, vmspec.TooManyDevices(-s.FreeSlots()))
 		}
 	}
-	if err := specs.CheckNew(*q); err != nil {
+	if err := specs.CheckNew(q.Name, *s); err != nil {
 		return nil, api.Refuse("with the hardware of the image %s: %w", s.Image, err)
 	}
 	_, err = bootfiles.JudgeCards(findings)
@@ -109,18 +109,16 @@ func adoptHardware(q *client.CreateRequest, findings []bootfiles.Finding) (warni
 
 // addImageDisks makes sure that a VM has as many disks as its image. If the last given disk is a new replicated one, it is
 // repeated as often as needed.
-func addImageDisks(s *client.Spec, want int) error {
-	given := slices.IndexFunc(append(slices.Clone(s.Disks), client.EmptyDrive), client.Disk.IsEmpty)
+func addImageDisks(s *vmspec.Spec, want int) error {
+	given := slices.IndexFunc(append(slices.Clone(s.Disks), volume.Disk{}), volume.Disk.IsEmpty)
 	if given == 0 || given >= want {
 		return nil
 	}
 	last := s.Disks[given-1]
-	if !vmspec.IsNewReplicated(last) {
+	if !last.IsNew() {
 		return api.Refuse("the image %s has %d disks: give one --disk for each, or end the list with --disk replicated", s.Image, want)
 	}
-	s.Disks = slices.Insert(slices.Clone(s.Disks), given, slices.Repeat([]client.Disk{last}, want-given)...)
-	if len(s.Sizes) > given {
-		s.Sizes = slices.Insert(slices.Clone(s.Sizes), given, make([]uint64, want-given)...)
-	}
+	last.Size = 0 // each gets the size of the image's disk
+	s.Disks = slices.Insert(slices.Clone(s.Disks), given, slices.Repeat([]volume.Disk{last}, want-given)...)
 	return nil
 }

@@ -30,7 +30,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 )
 
 // Creator makes VMs: new ones, clones, and those of an export or a backup.
@@ -70,12 +70,21 @@ func NewCreator(p Parts) *Creator {
 	return &Creator{local: p.Local, records: p.Records, cache: p.Cache, finder: p.Finder, reporter: p.Reporter, relay: p.Relay, catalog: p.Catalog, transfer: p.Transfer, scheduler: p.Scheduler, filler: p.Filler, room: p.Room}
 }
 
+// creation is a client.CreateRequest whose settings are parsed.
+type creation struct {
+	Name              string
+	FT, Start, DryRun bool
+	Spec              vmspec.Spec
+	FromImage         []string
+}
+
 // Create creates a VM. For a dry run it returns where the VM would start.
-func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, error) {
-	if err := vmspec.CheckSize(q.Spec, client.Spec{}); err != nil {
+func (cr *Creator) Create(ctx context.Context, given client.CreateRequest) (any, error) {
+	if err := vmspec.CheckSize(given.Spec, client.Spec{}); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
-	if err := specs.CheckNew(q); err != nil {
+	q := creation{given.Name, given.FT, given.Start, given.DryRun, vmspec.Parse(given.Spec), given.FromImage}
+	if err := specs.CheckNew(q.Name, q.Spec); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
 	q.Spec.OnCrash = cmp.Or(q.Spec.OnCrash, vmspec.OnCrashReset)
@@ -98,11 +107,11 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 	if err != nil {
 		return nil, err
 	}
-	v := client.VM{Name: q.Name, Revision: 1, Asked: 1, Power: q.Start, FT: q.FT, Made: time.Now().UTC(), Spec: q.Spec}
+	v := registry.VM{Name: q.Name, Revision: 1, Asked: 1, Power: q.Start, FT: q.FT, Made: time.Now().UTC(), Spec: q.Spec}
 	if err := cmp.Or(specs.SettleCards(s, &v), specs.CheckRules(s, v)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkChangedArchive(ctx, s, v.Spec, client.Spec{}), checkChangedProtection(ctx, v.Spec, client.Spec{})); err != nil {
+	if err := cmp.Or(checkChangedArchive(ctx, s, v.Spec, vmspec.Parse(client.Spec{})), checkChangedProtection(ctx, v.Spec, vmspec.Parse(client.Spec{}))); err != nil {
 		return nil, err
 	}
 	if warnings, err = warnIfStartsLater(q, warnings, cr.checkNewSize(s, v)); err != nil {
@@ -133,7 +142,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 	if err != nil {
 		return nil, err
 	}
-	fill, err := cr.firstFilling(v, slices.Concat(made.Slots, adopted.without(replicated)))
+	fill, err := cr.firstJob(v, slices.Concat(made.Slots, adopted.without(replicated)))
 	adopted.addTo(&fill, v)
 	fills := len(fill.Slots) > 0 || len(replicated) > 0
 	v.Power = v.Power && !fills
@@ -152,7 +161,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 }
 
 // enter registers a new VM, and records its first events.
-func (cr *Creator) enter(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, how string, warnings []string) error {
+func (cr *Creator) enter(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM, how string, warnings []string) error {
 	if err := cr.register(ctx, c, s, v); err != nil {
 		return err
 	}
@@ -161,9 +170,9 @@ func (cr *Creator) enter(ctx context.Context, c *etcd.Client, s *registry.Snapsh
 	return nil
 }
 
-// firstFilling describes how a new VM's disks are filled. Each new disk for which the image has a disk gets that disk's data.
-func (cr *Creator) firstFilling(v client.VM, made []int) (disks.Filling, error) {
-	f := disks.Filling{Empty: true, Start: v.Power}
+// firstJob describes how a new VM's disks are filled. Each new disk for which the image has a disk gets that disk's data.
+func (cr *Creator) firstJob(v registry.VM, made []int) (disks.Job, error) {
+	f := disks.Job{Empty: true, Start: v.Power}
 	for _, slot := range made {
 		f.Made = append(f.Made, v.Spec.Disks[slot].Address())
 	}
@@ -178,7 +187,7 @@ func (cr *Creator) firstFilling(v client.VM, made []int) (disks.Filling, error) 
 }
 
 // register enters a new VM in the records, with its disks and certificates.
-func (cr *Creator) register(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+func (cr *Creator) register(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
 	if err := stores.Acquire(ctx, s, v.Name, v.Spec.Disks...); err != nil {
 		return err
 	}
@@ -198,7 +207,7 @@ func (cr *Creator) register(ctx context.Context, c *etcd.Client, s *registry.Sna
 const leaveTime = 10 * time.Second
 
 // loadOnceUnused loads the records once no other VM has the new one's disks.
-func (cr *Creator) loadOnceUnused(ctx context.Context, q client.CreateRequest) (*etcd.Client, *registry.Snapshot, error) {
+func (cr *Creator) loadOnceUnused(ctx context.Context, q creation) (*etcd.Client, *registry.Snapshot, error) {
 	for end := time.Now().Add(leaveTime); ; {
 		c, s, err := cr.records.Load(ctx)
 		if err == nil {
@@ -213,25 +222,24 @@ func (cr *Creator) loadOnceUnused(ctx context.Context, q client.CreateRequest) (
 
 // nameReplicated gives each replicated disk that a new VM asks for its address and its size, and
 // returns their slots. A disk is as large as the image's in that slot unless a size is given.
-func (cr *Creator) nameReplicated(s *client.Spec) (slots []int, err error) {
+func (cr *Creator) nameReplicated(s *vmspec.Spec) (slots []int, err error) {
 	s.Disks = slices.Clone(s.Disks)
 	for i, disk := range s.Disks {
-		if site.IsReplicated(disk.Address()) {
+		if disk.IsReplicated() && !disk.IsNew() {
 			return nil, api.Refuse("disk %s exists already, and can't be given to a new VM: write --disk replicated for a new one, or clone the VM that has it", disk.Address())
 		}
-		if !vmspec.IsNewReplicated(disk) {
+		if !disk.IsNew() {
 			continue
 		}
-		if s.Sizes[i] == 0 {
-			if s.Sizes[i], err = cr.finder.ImageDisk(*s, i); err != nil {
+		if s.Disks[i].Size == 0 {
+			if s.Disks[i].Size, err = cr.finder.ImageDisk(*s, i); err != nil {
 				return nil, api.Refuse("%w", err)
 			}
 		}
-		if err := specs.CheckReplicatedSize(s.Sizes[i]); err != nil {
+		if err := specs.CheckReplicatedSize(s.Disks[i].Size); err != nil {
 			return nil, err
 		}
-		s.Disks[i], slots = disk.At(site.NewReplicated()), append(slots, i)
+		s.Disks[i], slots = s.Disks[i].At(volume.NewReplicated()), append(slots, i)
 	}
-	specs.NeedReplicated(s)
 	return slots, nil
 }

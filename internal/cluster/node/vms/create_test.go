@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
 )
 
@@ -61,8 +62,8 @@ func TestBesideDisk(t *testing.T) {
 
 // The seed takes the place of an empty drive if the machine is full, and never that of a disk.
 func TestRoomForSeed(t *testing.T) {
-	spec := func(last string) *client.Spec {
-		return &client.Spec{Network: "tap:t0", Disks: []client.Disk{"1", "2", "3", "4", "5", client.Disk(last)}, Pins: &client.Pins{Seed: recordstest.SumOf("seed")}}
+	spec := func(last string) *vmspec.Spec {
+		return new(vmspec.Parse(client.Spec{Network: "tap:t0", Disks: []client.Disk{"1", "2", "3", "4", "5", client.Disk(last)}, Pins: &client.Pins{Seed: recordstest.SumOf("seed")}}))
 	}
 	if s := spec(client.EmptyDrive); makeRoomForSeed(s) != nil || len(s.Disks) != 5 {
 		t.Errorf("disks %v", s.Disks)
@@ -103,7 +104,7 @@ func TestNewestLeftover(t *testing.T) {
 func TestHostileDefinition(t *testing.T) {
 	cache, sum := bootfiles.NewCache(&local.Host{Options: local.Options{State: "/state"}}, nil, nil, nil), strings.Repeat("a", 64)
 	imported := func(s client.Spec) (*snapshots.Definition, error) {
-		b, err := json.Marshal(snapshots.Definition{Spec: s})
+		b, err := json.Marshal(snapshots.Definition{Spec: vmspec.Parse(s)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -123,7 +124,7 @@ func TestHostileDefinition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := importPlan{vm: client.VM{Spec: d.Spec}}
+	p := importPlan{vm: registry.VM{Spec: d.Spec}}
 	if _, err := p.chooseDisks(nil, map[int]uint64{0: 512}); err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +139,7 @@ func TestHostileDefinition(t *testing.T) {
 // An import must not add its snapshot to a VM that is about to go, and then report success without a VM.
 func TestImportWhileDeleted(t *testing.T) {
 	for _, deleted := range []bool{false, true} {
-		s := &registry.Snapshot{VMs: []client.VM{{Name: "db", Deleted: deleted}}}
+		s := &registry.Snapshot{VMs: []registry.VM{{Name: "db", Deleted: deleted}}}
 		plan, err := (&Creator{}).planImport(t.Context(), s, client.ImportRequest{}, &client.Imported{VM: "db"}, &snapshots.Definition{}, snapshot.Header{VM: "db"})
 		if plan != nil || client.VMExists.Is(err) != deleted {
 			t.Errorf("with Deleted %v, the import plans %v and returns %v", deleted, plan, err)

@@ -5,7 +5,6 @@ package vms
 import (
 	"errors"
 
-	"tandem/client"
 	"tandem/internal/cluster/node/bootfiles"
 )
 
@@ -17,10 +16,10 @@ type noRoomError struct{ error }
 func (e noRoomError) Unwrap() error { return e.error }
 
 // startsLater reports whether the VM is only to be created, so that no host has to be able to run it yet.
-func startsLater(q client.CreateRequest) bool { return !q.Start && !q.DryRun }
+func startsLater(q creation) bool { return !q.Start && !q.DryRun }
 
 // warnIfStartsLater turns the lack of a bridge or of room into a warning, if the VM is not started now.
-func warnIfStartsLater(q client.CreateRequest, warnings []string, err error) ([]string, error) {
+func warnIfStartsLater(q creation, warnings []string, err error) ([]string, error) {
 	if startsLater(q) && (errors.Is(err, bootfiles.ErrNoBridge) || errors.As(err, new(noRoomError))) {
 		return append(warnings, q.Name+" cannot start yet: "+err.Error()), nil
 	}

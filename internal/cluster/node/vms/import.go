@@ -19,7 +19,6 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
 )
 
@@ -32,7 +31,10 @@ func importRequestOf(v url.Values) (q client.ImportRequest, err error) {
 			return q, api.Refuse("%s=%.20q: choose yes or no", key, value)
 		}
 	}
-	q = client.ImportRequest{Name: v.Get("name"), Disks: registry.Disks(v["disk"]), Start: v.Get("start") == "yes"}
+	q = client.ImportRequest{Name: v.Get("name"), Start: v.Get("start") == "yes"}
+	for _, disk := range v["disk"] {
+		q.Disks = append(q.Disks, client.Disk(disk))
+	}
 	if v.Get("network") != "" {
 		q.Networks = v["network"]
 	}
@@ -122,7 +124,8 @@ func (cr *Creator) importSnapshot(ctx context.Context, query url.Values, body io
 	if err := cr.createImported(ctx, *plan, done); err != nil {
 		return done, fmt.Errorf("the snapshot %s is stored, but %s was not created: %w", done.Snapshot, done.VM, err)
 	}
-	done.Created, done.Network, done.MoreNetworks = true, plan.vm.Spec.Network, plan.vm.Spec.MoreNetworks
+	text := plan.vm.Spec.Text()
+	done.Created, done.Network, done.MoreNetworks = true, text.Network, text.MoreNetworks
 	return done, nil
 }
 
@@ -133,7 +136,7 @@ func (cr *Creator) checkImportRoom(ctx context.Context, h snapshot.Header, plan 
 	}
 	need := registry.Need{Snapshots: h.Data()}
 	for _, slot := range cmp.Or(plan, &importPlan{}).slots {
-		if vmspec.IsReplicated(plan.vm.Spec.Disks[slot]) {
+		if plan.vm.Spec.Disks[slot].IsReplicated() {
 			need.Disks += h.DiskData(slot)
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/host/volume"
 	"tandem/internal/image"
 	"tandem/internal/machine/event"
 )
@@ -69,7 +70,7 @@ func (cr *Creator) importedDefinition(h snapshot.Header, vm string) (*snapshots.
 
 // importPlan is a VM that an import will create.
 type importPlan struct {
-	vm    client.VM
+	vm    registry.VM
 	slots []int // of the disks that are filled from the snapshot
 	start bool
 }
@@ -92,23 +93,23 @@ func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q clien
 	if err := checkGiven(q.Disks, q.Networks, "", d.Spec); err != nil {
 		return nil, err
 	}
-	p := &importPlan{start: q.Start, vm: client.VM{Name: done.VM, Revision: 1, Asked: 1, FT: *cmp.Or(q.FT, &d.FT), Made: time.Now().UTC(), Spec: d.Spec}}
+	p := &importPlan{start: q.Start, vm: registry.VM{Name: done.VM, Revision: 1, Asked: 1, FT: *cmp.Or(q.FT, &d.FT), Made: time.Now().UTC(), Spec: d.Spec}}
 	spec := &p.vm.Spec
 	var dropped []string
 	if done.VM != h.VM {
 		dropped = specs.MakeSecond(&p.vm, h.VM, q.Networks)
 	} else if len(q.Networks) > 0 {
-		spec.SetNetworks(q.Networks)
+		*spec = spec.Edit(func(s *client.Spec) { s.SetNetworks(q.Networks) })
 	}
 	dropped = append(dropped, specs.LostRoute(p.vm, d.Spec)...)
 	if done.VM != h.VM && len(q.Networks) == 0 {
 		dropped = append(dropped, specs.Unplug(&p.vm, h.VM)...)
 	}
-	warnings, err := p.chooseDisks(q.Disks, h.Disks())
+	warnings, err := p.chooseDisks(volume.ParseAll(q.Disks), h.Disks())
 	if err == nil {
-		err = specs.CheckStored(client.CreateRequest{Name: done.VM, Spec: *spec})
+		err = specs.CheckStored(done.VM, *spec)
 	}
-	for _, disk := range q.Disks {
+	for _, disk := range volume.ParseAll(q.Disks) {
 		err = cmp.Or(err, stores.CheckNewDisk(ctx, disk))
 	}
 	if err != nil {
@@ -135,25 +136,19 @@ func (cr *Creator) planImport(ctx context.Context, s *registry.Snapshot, q clien
 }
 
 // chooseDisks gives the VM a new disk for each disk of the snapshot, and empty drives for its others.
-func (p *importPlan) chooseDisks(given []client.Disk, sizes map[int]uint64) (warnings []string, err error) {
-	spec := &p.vm.Spec
-	had := spec.Disks
-	spec.Disks, spec.Sizes = make([]client.Disk, len(had)), make([]uint64, len(had))
-	for i := range had {
+func (p *importPlan) chooseDisks(given []volume.Disk, sizes map[int]uint64) (warnings []string, err error) {
+	for i, had := range p.vm.Spec.Disks {
+		var disk volume.Disk
 		switch {
-		case sizes[i] == 0 && !had[i].IsEmpty():
+		case sizes[i] == 0 && !had.IsEmpty():
 			warnings = append(warnings, fmt.Sprintf("disk %d is not in the snapshot, so its drive is empty", i))
-			fallthrough
 		case sizes[i] == 0:
-			spec.Disks[i] = client.Disk(client.EmptyDrive).InPlaceOf(had[i])
-			continue
 		case len(p.slots) < len(given):
-			spec.Disks[i] = given[len(p.slots)]
+			disk, p.slots = given[len(p.slots)], append(p.slots, i)
 		default:
-			spec.Disks[i] = vmspec.Replicated
+			disk, p.slots = disk.At(volume.Replicated{}), append(p.slots, i)
 		}
-		spec.Disks[i] = spec.Disks[i].InPlaceOf(had[i])
-		spec.Sizes[i], p.slots = sizes[i], append(p.slots, i)
+		p.vm.Spec.PutDisk(i, disk, sizes[i])
 	}
 	if len(given) > len(p.slots) {
 		return nil, fmt.Errorf("--disk %s is one too many: the snapshot has %d", given[len(p.slots)], len(p.slots))
@@ -162,15 +157,12 @@ func (p *importPlan) chooseDisks(given []client.Disk, sizes map[int]uint64) (war
 }
 
 // fitPlacement drops the preferred host and the required labels that this cluster does not have.
-func fitPlacement(s *registry.Snapshot, spec *client.Spec) (warnings []string) {
+func fitPlacement(s *registry.Snapshot, spec *vmspec.Spec) (warnings []string) {
 	if _, known := s.Node(spec.Host); !known {
 		spec.Host = ""
 	}
 	spec.Labels = slices.DeleteFunc(slices.Clone(spec.Labels), func(label string) bool {
-		if label == specs.ReplicatedLabel { // It follows from the new disks.
-			return true
-		}
-		unknown := label != specs.FirmwareLabel && !slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return slices.Contains(h.Labels, label) })
+		unknown := !slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return slices.Contains(h.Labels, label) })
 		if unknown {
 			warnings = append(warnings, fmt.Sprintf("no host has the label %.80q, so the VM does not require it", label))
 		}
@@ -181,7 +173,7 @@ func fitPlacement(s *registry.Snapshot, spec *client.Spec) (warnings []string) {
 
 // createImported creates the VM of a plan, and begins to fill its disks from the stored snapshot.
 func (cr *Creator) createImported(ctx context.Context, p importPlan, from client.Imported) error {
-	f := p.filling(from.Snapshot)
+	f := p.job(from.Snapshot)
 	if len(p.slots) == 0 {
 		p.vm.Power = p.start
 		return cr.EnterImported(ctx, p.vm, f)
@@ -189,14 +181,14 @@ func (cr *Creator) createImported(ctx context.Context, p importPlan, from client
 	return cr.filler.Begin(ctx, p.vm, from.Host, f, func(ctx context.Context) error { return cr.EnterImported(ctx, p.vm, f) })
 }
 
-func (p importPlan) filling(snapshot string) disks.Filling {
-	return disks.Filling{Slots: p.slots, Of: p.vm.Name, Snapshot: snapshot, Empty: true, Start: p.start}
+func (p importPlan) job(snapshot string) disks.Job {
+	return disks.Job{Slots: p.slots, Of: p.vm.Name, Snapshot: snapshot, Empty: true, Start: p.start}
 }
 
-// EnterImported creates a VM with the empty disks that a filling needs, unless that has been done.
-func (cr *Creator) EnterImported(ctx context.Context, v client.VM, f disks.Filling) error {
+// EnterImported creates a VM with the empty disks that a job needs, unless that has been done.
+func (cr *Creator) EnterImported(ctx context.Context, v registry.VM, f disks.Job) error {
 	c, s, now, err := cr.records.LoadVM(ctx, v.Name)
-	if err == nil && !now.Made.Equal(v.Made) {
+	if err == nil && !now.Is(v) {
 		return api.Fail(http.StatusConflict, s.Free(v.Name))
 	}
 	if !client.Missing(err) {

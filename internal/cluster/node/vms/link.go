@@ -8,14 +8,13 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
 
 // SetLink takes the link of a network card down, or brings it up.
-func (ed *Editor) SetLink(ctx context.Context, name string, q client.LinkRequest) (client.VM, error) {
-	return ed.changer.Change(ctx, name, func(_ *registry.Snapshot, v client.VM) (c client.HardwareChange, err error) {
-		switch cards := vmspec.Cards(v.Spec); {
+func (ed *Editor) SetLink(ctx context.Context, name string, q client.LinkRequest) (registry.VM, error) {
+	return ed.changer.Change(ctx, name, func(_ *registry.Snapshot, v registry.VM) (c client.HardwareChange, err error) {
+		switch cards := v.Spec.Cards; {
 		case q.Card < 0 || q.Card >= len(cards):
 			err = api.Refuse("%s has no network card %d: it has %d, numbered from 0", v.Name, q.Card, len(cards))
 		case cards[q.Card].Kind() == nic.KindNone:

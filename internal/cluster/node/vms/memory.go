@@ -12,6 +12,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 	"tandem/internal/machine/event"
 )
@@ -27,7 +28,7 @@ const (
 )
 
 // checkNewSize refuses a new VM that could not start with its memory or CPUs.
-func (cr *Creator) checkNewSize(s *registry.Snapshot, v client.VM) error {
+func (cr *Creator) checkNewSize(s *registry.Snapshot, v registry.VM) error {
 	if _, err := cr.finder.CheckBootFits(v.Spec); err != nil {
 		return err
 	}
@@ -40,7 +41,7 @@ func (cr *Creator) checkNewSize(s *registry.Snapshot, v client.VM) error {
 }
 
 // checkRoom refuses a new VM that is to start at once, if the other VMs leave no server room for it.
-func checkRoom(s *registry.Snapshot, v client.VM) error {
+func checkRoom(s *registry.Snapshot, v registry.VM) error {
 	var most int64
 	for _, h := range s.Nodes {
 		if !h.Witness {
@@ -56,7 +57,7 @@ func checkRoom(s *registry.Snapshot, v client.VM) error {
 }
 
 // checkChangedSize refuses a change of a VM's memory or CPUs, or asks for it to be confirmed.
-func (ed *Editor) checkChangedSize(ctx context.Context, s *registry.Snapshot, v client.VM, was client.Spec, force bool) error {
+func (ed *Editor) checkChangedSize(ctx context.Context, s *registry.Snapshot, v registry.VM, was vmspec.Spec, force bool) error {
 	if v.Spec.Memory > was.Memory || v.Spec.CPUs > was.CPUs {
 		if err := checkLarger(s, v, force); err != nil {
 			return err
@@ -75,7 +76,7 @@ func (ed *Editor) checkChangedSize(ctx context.Context, s *registry.Snapshot, v 
 	return checkStarving(v.Name, v.Spec.Memory, ed.sampler.MemoryInUse(ctx, s, v))
 }
 
-func checkLarger(s *registry.Snapshot, v client.VM, force bool) error {
+func checkLarger(s *registry.Snapshot, v registry.VM, force bool) error {
 	hosts, silent := hostsOf(s)
 	err := checkHostsFit(hosts, v.Spec)
 	switch {
@@ -106,7 +107,7 @@ func hostsOf(s *registry.Snapshot) (hosts []registry.Alive, silent string) {
 }
 
 // countFitting counts the hosts on which a VM would fit if they ran nothing else.
-func countFitting(hosts []registry.Alive, spec client.Spec) (n int) {
+func countFitting(hosts []registry.Alive, spec vmspec.Spec) (n int) {
 	p := cluster.DefaultPolicy()
 	for _, h := range hosts {
 		if spec.Memory+p.Overhead <= h.Memory && spec.CPUs <= h.CPUs*int(p.CPUFactor) {
@@ -116,7 +117,7 @@ func countFitting(hosts []registry.Alive, spec client.Spec) (n int) {
 	return n
 }
 
-func checkHostsFit(hosts []registry.Alive, spec client.Spec) error {
+func checkHostsFit(hosts []registry.Alive, spec vmspec.Spec) error {
 	if len(hosts) == 0 || countFitting(hosts, spec) > 0 {
 		return nil
 	}
@@ -138,7 +139,7 @@ func checkStarving(vm string, bytes, inUse int64) error {
 }
 
 // checkTarget asks for confirmation before a guest is told to give back memory that it probably needs.
-func (ed *Editor) checkTarget(ctx context.Context, s *registry.Snapshot, v client.VM, q client.MemoryRequest) error {
+func (ed *Editor) checkTarget(ctx context.Context, s *registry.Snapshot, v registry.VM, q client.MemoryRequest) error {
 	if q.Force || q.Bytes >= cmp.Or(v.Spec.Target, v.Spec.Memory) {
 		return nil
 	}
@@ -146,8 +147,8 @@ func (ed *Editor) checkTarget(ctx context.Context, s *registry.Snapshot, v clien
 }
 
 // SetMemoryTarget asks a guest to use only some of its memory.
-func (ed *Editor) SetMemoryTarget(ctx context.Context, name string, q client.MemoryRequest) (client.VM, error) {
-	return ed.changer.Change(ctx, name, func(s *registry.Snapshot, v client.VM) (client.HardwareChange, error) {
+func (ed *Editor) SetMemoryTarget(ctx context.Context, name string, q client.MemoryRequest) (registry.VM, error) {
+	return ed.changer.Change(ctx, name, func(s *registry.Snapshot, v registry.VM) (client.HardwareChange, error) {
 		c := client.HardwareChange{Kind: client.ChangeMemory, Bytes: uint64(q.Bytes)}
 		if least := min(event.LeastMemory, v.Spec.Memory); q.Bytes < least || q.Bytes > v.Spec.Memory {
 			return c, api.Refuse("memory of %d bytes: choose from %d to %d, the full memory size of %s", q.Bytes, least, v.Spec.Memory, v.Name)

@@ -10,6 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // verdict is "ok", "asks" or "refused".
@@ -57,10 +58,10 @@ func TestSizeAndHosts(t *testing.T) {
 		{6 << 10, 1, "a", "ok", "asks", "ok"},
 	} {
 		delete(s.Alive, c.down)
-		v := client.VM{Name: "db", FT: true, Spec: was}
+		v := registry.VM{Name: "db", FT: true, Spec: vmspec.Parse(was)}
 		v.Spec.Memory, v.Spec.CPUs = c.mib<<20, c.cpus
 		created := verdict(new(Creator).checkNewSize(s, v))
-		changed, force := verdict(new(Editor).checkChangedSize(t.Context(), s, v, was, false)), verdict(new(Editor).checkChangedSize(t.Context(), s, v, was, true))
+		changed, force := verdict(new(Editor).checkChangedSize(t.Context(), s, v, vmspec.Parse(was), false)), verdict(new(Editor).checkChangedSize(t.Context(), s, v, vmspec.Parse(was), true))
 		if created != c.created || changed != c.changed || force != c.force {
 			t.Errorf("%+v: created %s, changed %s, with force %s", c, created, changed, force)
 		}
@@ -76,15 +77,15 @@ func TestSizeAndKernel(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	v := client.VM{Name: "db", Spec: spec}
+	v := registry.VM{Name: "db", Spec: vmspec.Parse(spec)}
 	v.Spec.Memory = 2 << 20
-	for _, err := range []error{new(Creator).checkNewSize(&registry.Snapshot{}, v), new(Editor).checkChangedSize(t.Context(), &registry.Snapshot{}, v, spec, true)} {
+	for _, err := range []error{new(Creator).checkNewSize(&registry.Snapshot{}, v), new(Editor).checkChangedSize(t.Context(), &registry.Snapshot{}, v, vmspec.Parse(spec), true)} {
 		if verdict(err) != "refused" || !strings.Contains(err.Error(), "could not boot") {
 			t.Errorf("2M: %v", err)
 		}
 	}
 	v.Spec.Memory = 64 << 20
-	if err := new(Editor).checkChangedSize(t.Context(), &registry.Snapshot{}, v, spec, false); err != nil {
+	if err := new(Editor).checkChangedSize(t.Context(), &registry.Snapshot{}, v, vmspec.Parse(spec), false); err != nil {
 		t.Errorf("64M: %v", err)
 	}
 }

@@ -70,14 +70,14 @@ func (cr *Creator) KeepRebuilt(ctx context.Context, r Rebuild, dir string) error
 	})
 }
 
-// PlanRebuilt returns the new VM and its filling, for EnterImported.
-func (cr *Creator) PlanRebuilt(ctx context.Context, r Rebuild) (v client.VM, f disks.Filling, warnings []string, err error) {
+// PlanRebuilt returns the new VM and its job, for EnterImported.
+func (cr *Creator) PlanRebuilt(ctx context.Context, r Rebuild) (v registry.VM, f disks.Job, warnings []string, err error) {
 	done := client.Imported{VM: r.Request.Name}
 	_, plan, err := cr.planRebuild(ctx, r, &done)
 	if err != nil {
 		return v, f, nil, err
 	}
-	return plan.vm, plan.filling(r.Header.Snapshot), done.Warnings, nil
+	return plan.vm, plan.job(r.Header.Snapshot), done.Warnings, nil
 }
 
 // FreeSnapshotName returns name, or the next later name that is free. The name of a snapshot that is still being deleted is not free.

@@ -12,40 +12,41 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
 )
 
 // Pin makes a VM boot its image or kernel as it is now, from its next start on.
-func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (client.VM, error) {
+func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (registry.VM, error) {
 	c, s, v, err := ed.records.LoadVM(ctx, name)
 	if err != nil {
-		return client.VM{}, err
+		return registry.VM{}, err
 	}
 	if v.Deleted {
-		return client.VM{}, api.Refuse("%s is being deleted", v.Name)
+		return registry.VM{}, api.Refuse("%s is being deleted", v.Name)
 	}
 	was := v.Spec
 	v.Spec.Image, v.Spec.Arch = cmp.Or(q.Image, was.Image), ""
-	if err := cmp.Or(vmspec.CheckSize(v.Spec, was), specs.CheckStored(client.CreateRequest{Name: v.Name, Spec: v.Spec})); err != nil {
-		return client.VM{}, api.Fail(http.StatusBadRequest, err)
+	if err := cmp.Or(vmspec.CheckSize(v.Spec.Text(), was.Text()), specs.CheckStored(v.Name, v.Spec)); err != nil {
+		return registry.VM{}, api.Fail(http.StatusBadRequest, err)
 	}
 	specs.DropDisc(&v.Spec) // The disc is not pinned again, because its file may be gone.
 	ask := bootfiles.BootRequestOf(v.Spec)
 	ask.Keep = true
 	if err := ed.finder.FetchFirmware(ctx, s, &ask); err != nil {
-		return client.VM{}, err
+		return registry.VM{}, err
 	}
 	findings := ed.finder.Survey(ctx, s, ask)
 	if err := bootfiles.Pin(&v.Spec, findings, ed.records.Self()); err != nil {
-		return client.VM{}, api.Refuse("%w", err)
+		return registry.VM{}, api.Refuse("%w", err)
 	}
 	for drive, sum := range cmp.Or(was.Pins, &client.Pins{}).CDROMs() {
 		specs.PutDisc(&v.Spec, drive, *was.CDROMs()[drive], *sum)
 	}
 	if v.Spec.Arch != was.Arch && (was.Arch != "" || was.Pins != nil) {
-		return client.VM{}, api.Refuse("%s is a guest for %s, and these files are for %s: choose an image for the same processor", v.Name, cmp.Or(was.Arch, "riscv64"), cmp.Or(v.Spec.Arch, "riscv64"))
+		return registry.VM{}, api.Refuse("%s is a guest for %s, and these files are for %s: choose an image for the same processor", v.Name, cmp.Or(was.Arch, "riscv64"), cmp.Or(v.Spec.Arch, "riscv64"))
 	}
 	var warnings []string
 	if old := cmp.Or(was.Pins, &client.Pins{}).Seed; old != v.Spec.Pins.Seed && (observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary)) {
@@ -53,7 +54,7 @@ func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (cl
 		warnings = append(warnings, "the image's cloud-init seed differs, and a running VM keeps its devices: to change the seed too, stop "+v.Name+" and pin it again")
 	}
 	if err := makeRoomForSeed(&v.Spec); err != nil {
-		return client.VM{}, err
+		return registry.VM{}, err
 	}
 	ed.cache.Spread(ctx, s, v.Spec)
 	old, next := ed.pinnedManifest(was), ed.pinnedManifest(v.Spec)
@@ -66,7 +67,7 @@ func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (cl
 	v.Revision++
 	v.Told = time.Now().Unix()
 	if err := c.SaveVM(ctx, s, v); err != nil {
-		return client.VM{}, err
+		return registry.VM{}, err
 	}
 	ed.records.RecordRequest(ctx, c, v.Name, 0, "pin the boot files, effective at the next start")
 	ed.records.Warn(ctx, c, v.Name, warnings)
@@ -74,7 +75,7 @@ func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (cl
 }
 
 // pinnedManifest returns the manifest of the image that a VM boots. It is empty if this host does not have it.
-func (ed *Editor) pinnedManifest(s client.Spec) (m image.Manifest) {
+func (ed *Editor) pinnedManifest(s vmspec.Spec) (m image.Manifest) {
 	if s.Pins != nil && s.Pins.Image != "" {
 		m, _ = image.ReadManifest(ed.cache.BootCache().ImageDir(s.Pins.Image))
 	}

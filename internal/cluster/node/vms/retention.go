@@ -8,15 +8,15 @@ import (
 	"strings"
 	"time"
 
-	"tandem/client"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 )
 
 // lossOfHistory says what an archive would delete because a VM's periods have been shortened. The archive is not read, so the
 // history counts as being as old as the VM. A VM whose archive was switched off may return to it.
-func lossOfHistory(v client.VM, was client.Spec, now time.Time) (lost []string) {
-	old, next := vmspec.ArchivingOf(was), vmspec.ArchivingOf(v.Spec)
-	if was.Archive == "" {
+func lossOfHistory(v registry.VM, was vmspec.Spec, now time.Time) (lost []string) {
+	old, next := was.Archive(), v.Spec.Archive()
+	if !was.HadArchive() {
 		return nil
 	}
 	archive := strings.TrimSpace("the archive " + cmp.Or(old.Name, next.Name))

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // Shorter periods are a loss only if the VM is old enough to have history outside them.
@@ -27,7 +29,7 @@ func TestLossOfHistory(t *testing.T) {
 		"with archiving off": {99 * day, client.Spec{ArchiveKeep: "1h", ArchiveDaily: "0s"}, false, true},
 		"a young VM":         {time.Minute, client.Spec{Archive: "x", ArchiveKeep: "1h", ArchiveDaily: "0s"}, false, false},
 	} {
-		lost := strings.Join(lossOfHistory(client.VM{Made: now.Add(-c.age), Spec: c.next}, client.Spec{Archive: "x"}, now), "; ")
+		lost := strings.Join(lossOfHistory(registry.VM{Made: now.Add(-c.age), Spec: vmspec.Parse(c.next)}, vmspec.Parse(client.Spec{Archive: "x"}), now), "; ")
 		if strings.Contains(lost, "one moment a day") != c.thins || strings.Contains(lost, "delete all") != c.deletes {
 			t.Errorf("%s: %q", name, lost)
 		}
@@ -46,7 +48,7 @@ func TestLossOfHistoryAfterPause(t *testing.T) {
 		"back with less":        {client.Spec{Archive: "none"}, client.Spec{Archive: "x", ArchiveKeep: "1h"}, true},
 		"less during the pause": {client.Spec{Archive: "none"}, client.Spec{Archive: "none", ArchiveKeep: "1h"}, true},
 	} {
-		if lost := lossOfHistory(client.VM{Made: now.AddDate(0, -1, 0), Spec: c.next}, c.was, now); len(lost) > 0 != c.loses {
+		if lost := lossOfHistory(registry.VM{Made: now.AddDate(0, -1, 0), Spec: vmspec.Parse(c.next)}, vmspec.Parse(c.was), now); len(lost) > 0 != c.loses {
 			t.Errorf("%s: %q", name, lost)
 		}
 	}

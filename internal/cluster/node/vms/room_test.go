@@ -10,6 +10,7 @@ import (
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // A VM that could not start is refused with the memory that it needs and the memory that is left.
@@ -19,10 +20,10 @@ func TestCheckRoom(t *testing.T) {
 	for host := range s.Alive {
 		s.Alive[host] = registry.Alive{Free: 960 << 20}
 	}
-	if err := checkRoom(s, client.VM{Spec: client.Spec{Memory: 512 << 20}}); err != nil {
+	if err := checkRoom(s, registry.VM{Spec: vmspec.Parse(client.Spec{Memory: 512 << 20})}); err != nil {
 		t.Error(err)
 	}
-	err := checkRoom(s, client.VM{Spec: client.Spec{Memory: 513 << 20}})
+	err := checkRoom(s, registry.VM{Spec: vmspec.Parse(client.Spec{Memory: 513 << 20})})
 	if err == nil || !strings.Contains(err.Error(), "needs 641M") || !strings.Contains(err.Error(), "640M left") {
 		t.Errorf("a VM that is too large: %v", err)
 	}

@@ -41,7 +41,7 @@ func (ed *Editor) SetSecret(ctx context.Context, vm string, q client.SecretReque
 	if q.Value == "" || len(q.Value) > longestSecret || strings.ContainsAny(q.Value, "\x00\r\n") {
 		return none, api.Fail(http.StatusBadRequest, fmt.Errorf("give the secret as one line of 1 to %d bytes", longestSecret))
 	}
-	return none, ed.editSecrets(ctx, vm, "set the secret "+q.Name, func(_ client.Spec, all map[string]registry.CheckSecret) error {
+	return none, ed.editSecrets(ctx, vm, "set the secret "+q.Name, func(_ vmspec.Spec, all map[string]registry.CheckSecret) error {
 		if old, err := ed.records.OpenSecret(all[q.Name].Value); err != nil || old != q.Value {
 			all[q.Name] = registry.CheckSecret{Value: q.Value, ID: rand.Text()}
 		}
@@ -55,11 +55,11 @@ func (ed *Editor) SetSecret(ctx context.Context, vm string, q client.SecretReque
 // DeleteSecret removes a secret that no check uses.
 func (ed *Editor) DeleteSecret(ctx context.Context, vm string, query url.Values) (none struct{}, _ error) {
 	name := query.Get("secret")
-	return none, ed.editSecrets(ctx, vm, "delete the secret "+name, func(spec client.Spec, all map[string]registry.CheckSecret) error {
+	return none, ed.editSecrets(ctx, vm, "delete the secret "+name, func(spec vmspec.Spec, all map[string]registry.CheckSecret) error {
 		if _, has := all[name]; !has {
 			return client.Failure{Code: http.StatusNotFound, Reason: client.NoSuch("secret"), Err: fmt.Errorf("%s has no secret %.40q: tandem secret list %[1]s shows its secrets", vm, name)}
 		}
-		for _, c := range vmspec.ServiceChecks(spec) {
+		for _, c := range spec.Checks() {
 			if c.Secret == name {
 				return api.Refuse("the check %s uses that secret: change the check first, with tandem set %s", c.Name, vm)
 			}
@@ -69,16 +69,16 @@ func (ed *Editor) DeleteSecret(ctx context.Context, vm string, query url.Values)
 	})
 }
 
-func (ed *Editor) editSecrets(ctx context.Context, vm, request string, edit func(client.Spec, map[string]registry.CheckSecret) error) error {
+func (ed *Editor) editSecrets(ctx context.Context, vm, request string, edit func(vmspec.Spec, map[string]registry.CheckSecret) error) error {
 	c, s, v, err := ed.records.LoadVM(ctx, vm)
 	if err != nil {
 		return err
 	}
-	r := registry.CheckSecrets{Made: v.Made, ByName: maps.Collect(maps.All(s.SecretsOf(v)))}
+	r := registry.CheckSecrets{ByName: maps.Collect(maps.All(s.SecretsOf(v)))}
 	if err := edit(v.Spec, r.ByName); err != nil {
 		return err
 	}
-	if err := c.SaveCheckSecrets(ctx, s, vm, &r); err != nil {
+	if err := c.SaveSide(ctx, s, v, &r); err != nil {
 		return err
 	}
 	ed.records.RecordRequest(ctx, c, vm, 0, "%s", request)

@@ -51,7 +51,7 @@ func NewEditor(p Parts) *Editor {
 }
 
 // changeSpec applies a change to a VM's Spec, unless a setting or the new size (memory.go) is refused.
-func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *client.VM, q client.VMChange) error {
+func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *registry.VM, q client.VMChange) error {
 	was := v.Spec
 	if q.CPUs != nil {
 		v.Spec.CPUs = *q.CPUs
@@ -62,27 +62,18 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	stored, _ := s.VM(v.Name)
 	primary := observe.InstanceOf(s, stored).Primary
 	off := !observe.IsThere(primary) && (!stored.Power || primary.State == cluster.PoweredOff)
-	if err := vmspec.Apply(q.Settings, &v.Spec, off); err != nil {
-		return api.Fail(http.StatusBadRequest, err)
-	}
-	given := was
-	if q.Settings["labels"] != nil {
-		given.Labels = was.OperatorLabels() // the daemon's own labels leave no room for more
-	}
-	if err := vmspec.CheckSize(v.Spec, given); err != nil {
+	var err error
+	if v.Spec, err = v.Spec.Change(q.Settings, off); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
 	if err := ed.cache.CheckCommandLine(v.Spec, was); err != nil {
 		return err
 	}
 	specs.AssignPrivate(s, v)
-	if q.Settings["labels"] != nil {
-		v.Spec.Labels = append(v.Spec.OperatorLabels(), was.OwnLabels()...)
-	}
 	if !slices.Equal(v.Spec.Networks(), was.Networks()) || v.Spec.CDROM != was.CDROM || v.Spec.SecondCDROM != was.SecondCDROM {
-		specs.DropDrives(&v.Spec)
+		v.Spec.DropDrives()
 	}
-	if err := specs.CheckNew(client.CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
+	if err := specs.CheckNew(v.Name, v.Spec); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
 	if err := cmp.Or(checkChangedArchive(ctx, s, v.Spec, was), checkChangedProtection(ctx, v.Spec, was)); err != nil {
@@ -102,7 +93,7 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 
 // askGuest gives a running guest its memory back, after changeSpec has dropped its memory target from the record. The guest keeps
 // the size that it was started with until its next start.
-func (ed *Editor) askGuest(ctx context.Context, s *registry.Snapshot, v client.VM) {
+func (ed *Editor) askGuest(ctx context.Context, s *registry.Snapshot, v registry.VM) {
 	running := s.States[v.Name].Memory
 	if was, _ := s.VM(v.Name); !v.Power || running == 0 || was.Spec.Target == 0 {
 		return
@@ -114,9 +105,9 @@ func (ed *Editor) askGuest(ctx context.Context, s *registry.Snapshot, v client.V
 }
 
 // checkChangedArchive checks the archive that a VM gets, and who changes it.
-func checkChangedArchive(ctx context.Context, s *registry.Snapshot, now, was client.Spec) error {
-	settings := vmspec.ArchivingOf(now)
-	if settings == vmspec.ArchivingOf(was) {
+func checkChangedArchive(ctx context.Context, s *registry.Snapshot, now, was vmspec.Spec) error {
+	settings := now.Archive()
+	if settings == was.Archive() {
 		return nil
 	}
 	if _, exists := s.Archives[settings.Name]; !exists && settings.Name != "" {
@@ -126,7 +117,7 @@ func checkChangedArchive(ctx context.Context, s *registry.Snapshot, now, was cli
 }
 
 // checkChangedProtection checks who changes a VM's deletion protection.
-func checkChangedProtection(ctx context.Context, now, was client.Spec) error {
+func checkChangedProtection(ctx context.Context, now, was vmspec.Spec) error {
 	if now.DeletionProtection == was.DeletionProtection {
 		return nil
 	}
@@ -134,7 +125,7 @@ func checkChangedProtection(ctx context.Context, now, was client.Spec) error {
 }
 
 // changeCards checks the cards that tandem set gives a VM, and names the tap of a routed one.
-func (ed *Editor) changeCards(ctx context.Context, s *registry.Snapshot, v *client.VM, was client.Spec, off bool) error {
+func (ed *Editor) changeCards(ctx context.Context, s *registry.Snapshot, v *registry.VM, was vmspec.Spec, off bool) error {
 	if slices.Equal(v.Spec.Networks(), was.Networks()) {
 		return nil
 	}
@@ -153,19 +144,19 @@ func (ed *Editor) changeCards(ctx context.Context, s *registry.Snapshot, v *clie
 		_, err := ed.finder.SurveyCards(ctx, s, v.Spec)
 		return err
 	}
-	before, _ := vmspec.Route(was)
-	now, _ := vmspec.Route(v.Spec)
+	before, _ := was.Route()
+	now, _ := v.Spec.Route()
 	return ed.finder.VetChange(ctx, s, before, now)
 }
 
 // Change changes a VM's settings, its protection or its power.
-func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (client.VM, error) {
+func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (registry.VM, error) {
 	c, s, v, err := ed.records.LoadVM(ctx, name)
 	if err != nil {
-		return client.VM{}, err
+		return registry.VM{}, err
 	}
 	if v.Deleted {
-		return client.VM{}, api.Refuse("%s is being deleted, and can no longer be changed", v.Name)
+		return registry.VM{}, api.Refuse("%s is being deleted, and can no longer be changed", v.Name)
 	}
 	v.Revision++
 	v.Told = time.Now().Unix()
@@ -175,17 +166,17 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 		if !*q.Power {
 			unflushed = observe.LossOfPowerCut(s, v)
 		}
-		if *q.Power && !observe.IsThere(observe.InstanceOf(s, v).Primary) && s.Filling(v) == nil {
+		if *q.Power && !observe.IsThere(observe.InstanceOf(s, v).Primary) && s.Provisioning(v) == nil {
 			if _, err := ed.records.DiskHost(s, v); err != nil {
-				return client.VM{}, err
+				return registry.VM{}, err
 			}
 		}
 		if *q.Power && !v.Power {
 			if err := observe.CheckStartable(s, v); err != nil {
-				return client.VM{}, err
+				return registry.VM{}, err
 			}
 			if err := stores.CheckStartable(ctx, s, v); err != nil {
-				return client.VM{}, err
+				return registry.VM{}, err
 			}
 		}
 		v.Power = *q.Power
@@ -209,20 +200,20 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 			err = client.AskForConfirmation("%s", strings.Join(slices.Concat([]string{why}, unflushed, lossOfHistory(v, was, time.Now())), "; "))
 		}
 		if err != nil {
-			return client.VM{}, err
+			return registry.VM{}, err
 		}
 	}
 	if q.Force {
 		ctx = api.Confirm(ctx)
 	}
 	if err := api.Gate(ctx, append(unflushed, lossOfHistory(v, was, time.Now())...)...); err != nil {
-		return client.VM{}, err
+		return registry.VM{}, err
 	}
 	for _, e := range asked {
 		ed.records.RecordRequestFor(ctx, c, v.Name, e)
 	}
 	if err := ed.saveWithAgents(ctx, c, s, v); err != nil {
-		return client.VM{}, err
+		return registry.VM{}, err
 	}
 	if resized {
 		ed.records.RecordRequest(ctx, c, v.Name, 0, "%d CPUs and %d MiB, from its next start on", v.Spec.CPUs, v.Spec.Memory>>20)
@@ -242,7 +233,7 @@ func (ed *Editor) Delete(ctx context.Context, name string, query url.Values) (st
 	if err != nil {
 		return struct{}{}, err
 	}
-	if f := s.Filling(v); f != nil && f.Over != "" && len(f.New) > 0 {
+	if f := s.Provisioning(v); f != nil && f.Over != "" && len(f.New) > 0 {
 		if err := api.Gate(ctx); err != nil { // Its disks were never complete.
 			return struct{}{}, err
 		}

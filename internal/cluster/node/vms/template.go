@@ -22,18 +22,18 @@ func (ed *Editor) SetTemplate(ctx context.Context, name string, q client.Templat
 		if observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary) {
 			return struct{}{}, api.Refuse("%s is running, and a template must be off: shut it down first with tandem shutdown %s", v.Name, v.Name)
 		}
-		if f := s.Filling(v); f != nil {
+		if f := s.Provisioning(v); f != nil {
 			return struct{}{}, observe.CheckStartable(s, v)
 		}
-		t = &registry.Template{Made: v.Made}
+		t = &registry.Template{}
 	}
 	if s.Template(v) == q.Template {
 		return struct{}{}, nil
 	}
-	if err := c.SaveTemplate(ctx, s, v.Name, t); err != nil {
+	if err := c.SaveSide(ctx, s, v, t); err != nil {
 		return struct{}{}, err
 	}
 	ed.records.RecordRequest(ctx, c, v.Name, 0, "template: %v", q.Template)
-	_, err = ed.records.Change(ctx, v.Name, func(v *client.VM) { v.Power = false })
+	_, err = ed.records.Change(ctx, v.Name, func(v *registry.VM) { v.Power = false })
 	return struct{}{}, err
 }
