@@ -186,7 +186,7 @@ func (sv Survey) singlePoints(i *registry.VMInfo, f Facts) (list []client.Single
 		}
 	}
 	for slot, disk := range i.Spec.Disks {
-		if volume.IsShared(disk.Volume()) && !disk.InStore() {
+		if volume.IsFixed(disk.Volume()) {
 			add("the storage behind "+disk.Address(), "disk "+strconv.Itoa(slot))
 		}
 	}

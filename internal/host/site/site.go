@@ -114,7 +114,7 @@ func realm(a world.Arbiter) string {
 // Release gives up what Open has not taken.
 func (s *Site) Prepare() (err error) {
 	for i, slot := range s.cfg.Slots {
-		if volume.Of(slot.Disk).Kind() == volume.KindDevice {
+		if volume.IsFixed(volume.Of(slot.Disk)) {
 			d, err := s.openReader(slot.Disk)
 			if err != nil {
 				s.Release()
@@ -373,8 +373,8 @@ func (s *Site) Insert(source string, epoch event.Epoch) world.Pending[world.Disk
 		if name, ok := world.Disc(source); ok {
 			return s.openDisc(name)
 		}
-		if volume.Of(source).Kind() == volume.KindDevice { // out of reach once this process, or its backup's, is confined
-			return nil, fmt.Errorf("disk %s: a block device can only be given when the VM starts; to attach or move a disk while it runs, use an nbd:// address", source)
+		if volume.IsFixed(volume.Of(source)) { // out of reach once this process, or its backup's, is confined
+			return nil, fmt.Errorf("disk %s: this kind of disk can only be given when the VM starts; to attach or move a disk while it runs, use an nbd:// address", source)
 		}
 		d, err := s.openShared(source, Slot{}, epoch)
 		if err == nil && world.IsReplicated(source) {

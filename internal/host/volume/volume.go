@@ -102,6 +102,10 @@ func Of(address string) Volume {
 // IsShared reports whether all hosts reach the same data at a volume's address.
 func IsShared(v Volume) bool { return slices.Contains(Kinds, v.Kind()) && v.Kind() != KindReplicated }
 
+// IsFixed reports whether a volume is shared, and its operator manages it. tandem can't create it, check it from the outside, or
+// attach it to a VM that runs.
+func IsFixed(v Volume) bool { return IsShared(v) && v.Kind() != KindStore }
+
 // Location identifies a volume.
 type Location struct {
 	Host, Port string // of an NBD server; for a Unix socket, Host is empty and Port is the socket's path

@@ -284,7 +284,7 @@ func (bc *Cache) Update(ctx context.Context, s *registry.Snapshot, now time.Time
 	for _, v := range s.VMs {
 		if err := bc.NeedBootFiles(ctx, s, v.Spec).err; err != nil {
 			lacks[v.Name] = fmt.Sprintf("the host lacks %.300v; put the same files on any host, or choose others with 'tandem image pin %s'", err, v.Name)
-		} else if problem := bridges.problem(bc.local.System, v.Spec.Networks()); problem != "" {
+		} else if problem := bridges.problem(bc.local.System, v.Spec.Cards); problem != "" {
 			lacks[v.Name] = problem
 		}
 	}

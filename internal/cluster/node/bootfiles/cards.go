@@ -17,16 +17,12 @@ import (
 	"tandem/internal/host/route"
 )
 
-// bridgeProblem returns why this host can't put one of the cards on its bridge, or "".
-func bridgeProblem(devices system.Devices, networks ...string) string {
-	return goodBridges{}.problem(devices, networks)
-}
-
 // goodBridges has the names of the bridges that have just passed, so that each is checked once for all VMs.
 type goodBridges map[string]bool
 
-func (good goodBridges) problem(devices system.Devices, networks []string) string {
-	for _, c := range nic.Cards(networks) {
+// problem returns why this host can't put one of the cards on its bridge, or "".
+func (good goodBridges) problem(devices system.Devices, cards []nic.Card) string {
+	for _, c := range cards {
 		if cfg, isTap := c.Tap(); isTap && !good[cfg.Bridge] {
 			if err := devices.CheckBridge(cfg); err != nil {
 				return err.Error()
@@ -38,14 +34,14 @@ func (good goodBridges) problem(devices system.Devices, networks []string) strin
 }
 
 // vetRoute examines a routed card on this host. The records know only the addresses of the cluster's own networks.
-func (bf *Finder) vetRoute(networks []string) wiring.Opinion {
+func (bf *Finder) vetRoute(cards []nic.Card) wiring.Opinion {
 	var machines []netip.Addr
 	for _, h := range bf.records.Last().Nodes {
 		if ip, err := netip.ParseAddr(h.Address); err == nil {
 			machines = append(machines, ip)
 		}
 	}
-	for _, c := range nic.Cards(networks) {
+	for _, c := range cards {
 		if card, routed := c.Route(); routed {
 			return bf.local.System.VetRoute(card, machines)
 		}

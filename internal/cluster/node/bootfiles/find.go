@@ -25,6 +25,7 @@ import (
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/bootload"
+	"tandem/internal/host/nic"
 	"tandem/internal/image"
 	"tandem/internal/machine/catalog"
 	"tandem/internal/machine/core"
@@ -76,7 +77,8 @@ type bootRequest struct {
 	Firmware string       `json:"firmware,omitempty"`
 	CDROM    string       `json:"cdrom,omitempty"`
 	Second   string       `json:"second_cdrom,omitempty"`
-	Cards    []string     `json:"cards,omitempty"` // all cards
+	Network  string       `json:"network,omitempty"` // unused; release 0.11 sends it, and a request with an unknown field is refused
+	Cards    []string     `json:"cards,omitempty"`
 	Pins     *client.Pins `json:"pins,omitempty"`
 	Keep     bool         `json:"keep,omitempty"`  // copy what is found into the boot cache
 	Fetch    bool         `json:"fetch,omitempty"` // download x86-64 firmware that the host lacks
@@ -154,8 +156,8 @@ func (bf *Finder) FindForPeer(_ context.Context, q bootRequest) (Finding, error)
 
 // findHere reports what this host has.
 func (bf *Finder) findHere(q bootRequest) Finding {
-	networks := q.Cards
-	out := Finding{Items: map[string]found{}, Bridge: bridgeProblem(bf.local.System, networks...), Route: bf.vetRoute(networks)}
+	cards := nic.Cards(q.Cards)
+	out := Finding{Items: map[string]found{}, Bridge: goodBridges{}.problem(bf.local.System, cards), Route: bf.vetRoute(cards)}
 	for _, item := range BootItems(q.spec(), &client.Pins{}) {
 		find := bf.findFile
 		switch item.kind {

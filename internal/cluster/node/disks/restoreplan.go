@@ -80,7 +80,7 @@ func (f *Job) matchDisks(v registry.VM, sizes map[int]uint64, had []volume.Disk)
 }
 
 // slotsNow maps the slots that a VM's disks had in a snapshot to the slots that they have now. The VM's history of its drives
-// records moved disks. The snapshot's definition also reveals changes by an older daemon, which keeps no such history.
+// records moved disks. The snapshot's definition also reveals changes from before that history.
 func slotsNow(v registry.VM, taken time.Time, had []volume.Disk) map[int]int {
 	byHistory, byAddress := map[int]int{}, map[int]int{}
 	for slot, disk := range v.Spec.Disks {

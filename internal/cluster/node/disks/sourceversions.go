@@ -39,8 +39,7 @@ func (fl *Filler) versionOf(ctx context.Context, s *registry.Snapshot, f Job, sl
 	}
 	v, _ := s.VM(f.Of)
 	disk := v.Spec.Disk(slot)
-	isGuarded := !volume.IsShared(disk.Volume()) || disk.InStore() && !disk.HasManyWriters()
-	if f.Snapshot != "" || isGuarded {
+	if f.Snapshot != "" || !volume.IsFixed(disk.Volume()) && !disk.HasManyWriters() {
 		return "", nil
 	}
 	from, err := fl.source(ctx, s, f, slot)

@@ -143,8 +143,6 @@ func (c *copier) askInventories(ctx context.Context, s *registry.Snapshot) (take
 		case a.Err == nil:
 			c.theirs[a.Peer.Name], c.heard[a.Peer.Name] = a.Value, time.Now()
 			takers = append(takers, a.Peer)
-		case client.Missing(a.Err):
-			reasons = append(reasons, a.Peer.Name+" needs a newer tandem")
 		default:
 			reasons = append(reasons, a.Peer.Name+" does not answer")
 		}

@@ -200,7 +200,7 @@ func (sc *Scheduler) takeScheduled(ctx context.Context, v registry.VM, number ui
 	}
 	err := sc.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		r := s.Schedule(v)
-		if r == nil {
+		if now, _ := s.VM(v.Name); r == nil || !now.Is(v) {
 			return records.ErrForgotten
 		}
 		r.Trouble = ""

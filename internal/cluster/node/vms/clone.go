@@ -159,7 +159,7 @@ func cloneDisk(original volume.Disk, given []volume.Disk, beside string) (volume
 	case original.InStore():
 		return original.At(volume.Store{URL: beside}), nil
 	}
-	return original, fmt.Errorf("%s is a block device: use --disk to give the clone a replicated disk or an nbd:// disk instead", original.Address())
+	return original, fmt.Errorf("tandem can't create another disk like %s: use --disk to give the clone a replicated disk or an nbd:// disk instead", original.Address())
 }
 
 // besideDisk returns the address for a clone's disk, in the same store as the original. If web is cloned as shop, the export
