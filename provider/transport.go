@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 )
 
 const (
@@ -78,10 +79,8 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		case askedAll && time.Now().After(end):
 			return nil, fmt.Errorf("%w; no endpoint could serve the request for %v", err, retryTime)
 		}
-		select {
-		case <-r.Context().Done():
+		if !async.Sleep(r.Context(), retryPause) {
 			return nil, err
-		case <-time.After(retryPause):
 		}
 	}
 }

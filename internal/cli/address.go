@@ -23,10 +23,8 @@ import (
 func addressCommand() *cobra.Command {
 	list := asking("list", "List the routed addresses, where they arrive, and their agents", 0, 0, "no arguments", printAddresses)
 	list.Example = "  tandem address list"
-	c := &cobra.Command{Use: "address", Short: "Make a provider send a routed VM's address to the server of its primary", Example: list.Example}
-	group(c)
-	c.AddCommand(addressSet(), addressTest(), list, addressDelete())
-	return c
+	return group(&cobra.Command{Use: "address", Short: "Make a provider send a routed VM's address to the server of its primary", Example: list.Example},
+		addressSet(), addressTest(), list, addressDelete())
 }
 
 const whichAddressHelp = "the IP address that is meant, if the VM has two"

@@ -117,7 +117,7 @@ func awaitAnswer(ctx context.Context, stderr io.Writer, daemon *client.Client, v
 		if now, err := daemon.VM(ctx, v.Name); err == nil {
 			v = now
 		}
-		<-after()
+		time.Sleep(pollEvery)
 	}
 	return v
 }

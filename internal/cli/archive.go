@@ -21,11 +21,9 @@ func archiveCommand() *cobra.Command {
 		Long: "An archive has a base of each of its VMs from time to time, and their log between the bases. 'tandem rewind' makes a VM\n" +
 			"as it was at any second, and 'tandem archive restore' brings it back after the loss of the whole cluster.\nSee docs/data/archive.md.",
 		Example: "  tandem archive add offsite s3://bucket/plant\n  tandem set db --archive offsite --archive-keep 7d\n  tandem archive history db"}
-	group(c)
-	c.AddCommand(addArchiveCommand(), confirmArchiveCommand(), listArchivesCommand(), removeArchiveCommand(), historyCommand(), verifyArchiveCommand(),
+	return group(c, addArchiveCommand(), confirmArchiveCommand(), listArchivesCommand(), removeArchiveCommand(), historyCommand(), verifyArchiveCommand(),
 		restoreArchiveCommand(), openCommand(), lsCommand(), fetchCommand(), putBackCommand(), mountCommand(), diffCommand(),
 		versionsCommand(), bisectCommand(), exportMomentCommand(), archivedRecordingCommand(), pruneCommand())
-	return c
 }
 
 func addArchiveCommand() *cobra.Command {

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cli/bisect"
 	"tandem/internal/host"
 	"tandem/internal/host/isolated"
@@ -229,9 +230,6 @@ func awaitEnd(ctx context.Context, guest *isolated.Copy) error {
 		case !on:
 			return errors.New("the copy has powered off")
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		async.Sleep(ctx, time.Second)
 	}
 }

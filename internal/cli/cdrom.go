@@ -73,8 +73,6 @@ func cdromCommand() *cobra.Command {
 	for _, c := range []*cobra.Command{insert, eject} {
 		c.Flags().Uint8Var(&drive, "drive", 0, "the drive: 0 for that of --cdrom, or 1 for that of --second-cdrom")
 	}
-	c := &cobra.Command{Use: "cdrom", Short: "Change the disc in a VM's CD-ROM drive", Example: "  tandem cdrom insert db rescue.iso"}
-	group(c)
-	c.AddCommand(insert, eject)
-	return c
+	return group(&cobra.Command{Use: "cdrom", Short: "Change the disc in a VM's CD-ROM drive", Example: "  tandem cdrom insert db rescue.iso"},
+		insert, eject)
 }

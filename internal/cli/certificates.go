@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 )
 
 // certificatesCommand is about what hosts know each other by.
@@ -70,10 +71,8 @@ func settled(ctx context.Context, c *client.Client) error {
 		if err == nil && !slices.ContainsFunc(list, func(i client.CertificateInfo) bool { return i.Under }) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, pollEvery) {
 			return ctx.Err()
-		case <-after():
 		}
 	}
 	return errors.New("an old CA is still trusted: tandem cluster certificates shows by which hosts")

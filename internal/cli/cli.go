@@ -68,8 +68,7 @@ func newRoot() *cobra.Command {
 		SilenceUsage:  true,
 	}
 	root.SetFlagErrorFunc(flagError)
-	group(root)
-	root.AddCommand(runCommand(), recordCommand(), replayCommand(), imageCommand(), storeCommand(), switchCommand(),
+	group(root, runCommand(), recordCommand(), replayCommand(), imageCommand(), storeCommand(), switchCommand(),
 		replicaCommand(), demoCommand(), versionCommand(), nodeCommand(), witnessCommand(), clusterCommand(), nodesCommand(), topCommand(), reportCommand(), notifyCommand())
 	root.AddCommand(vmCommands()...)
 	root.AddCommand(doctorCommand(), benchCommand(), bundleCommand(), manCommand())
@@ -83,7 +82,8 @@ func newRoot() *cobra.Command {
 var kinds = map[string]string{"int": "number", "bool": "true or false", "duration": "duration like 300ms or 5s, or with m, h, d or w"}
 
 // group makes c a command that only has others: alone it prints its help.
-func group(c *cobra.Command) {
+func group(c *cobra.Command, others ...*cobra.Command) *cobra.Command {
+	c.AddCommand(others...)
 	c.Args = func(c *cobra.Command, a []string) error {
 		if len(a) == 0 {
 			return nil
@@ -96,6 +96,7 @@ func group(c *cobra.Command) {
 	}
 	c.SuggestionsMinimumDistance = 2
 	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
+	return c
 }
 
 // args checks the number of arguments as usage.

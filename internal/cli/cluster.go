@@ -88,20 +88,18 @@ func (a *asks) explain(ctx context.Context, err error) error {
 	return err
 }
 
-// after is the pause between two looks.
-func after() <-chan time.Time { return time.After(100 * time.Millisecond) }
+// pollEvery is how often a command that waits asks the daemon.
+const pollEvery = 100 * time.Millisecond
 
 func clusterCommand() *cobra.Command {
-	c := &cobra.Command{Use: "cluster", Short: "Create and manage a cluster of hosts"}
-	group(c)
-	c.AddCommand(clusterInit(), clusterJoin(), tokenCommand(), certificatesCommand(), clusterEvacuate(),
+	return group(&cobra.Command{Use: "cluster", Short: "Create and manage a cluster of hosts"},
+		clusterInit(), clusterJoin(), tokenCommand(), certificatesCommand(), clusterEvacuate(),
 		clusterRecover(), clusterBackup(), clusterRestore(), clusterEvents(),
 		clusterSet(), clusterDead(), clusterRemove(), clusterLeave(), clusterRebalance(), clusterShutdown(), clusterStart(), clusterPrepareReboot(),
 		asking("confirm", "Accept an etcd database that was wiped or restored from a backup", 0, 0, "no arguments",
 			func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
 				return a.client().Confirm(ctx)
 			}))
-	return c
 }
 
 func tellToken(w io.Writer, a *asks, token string, err error) error {

@@ -22,10 +22,8 @@ func fenceCommand() *cobra.Command {
 			return a.client().DeleteFenceDevice(ctx, list[0])
 		})
 	remove.Example = "  tandem fence delete b"
-	c := &cobra.Command{Use: "fence", Short: "Let two servers switch each other off, for a failover without a witness", Example: "  tandem fence list"}
-	group(c)
-	c.AddCommand(fenceSet(), fenceTest(), fenceList(), remove)
-	return c
+	return group(&cobra.Command{Use: "fence", Short: "Let two servers switch each other off, for a failover without a witness", Example: "  tandem fence list"},
+		fenceSet(), fenceTest(), fenceList(), remove)
 }
 
 func fenceSet() *cobra.Command {

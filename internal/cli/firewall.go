@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"tandem/client"
 )
@@ -14,7 +15,7 @@ import (
 func awaitNetwork(ctx context.Context, daemon *client.Client, vm string) error {
 	ctx, cancel := context.WithTimeout(ctx, stuckTime)
 	defer cancel()
-	for ; ctx.Err() == nil; <-after() {
+	for ; ctx.Err() == nil; time.Sleep(pollEvery) {
 		v, err := daemon.VM(ctx, vm)
 		if err == nil && (v.Firewall == nil || !v.Firewall.Pending) && (v.RoutedCard == nil || len(v.RoutedCard.Pending) == 0) {
 			return nil

@@ -35,9 +35,7 @@ func imageCommand() *cobra.Command {
 			"is looked up in the image store, and anything with a slash is the path of a directory.",
 		Example: "  tandem image build web --packages nginx-light\n  tandem image list\n  tandem image delete web",
 	}
-	group(c)
-	c.AddCommand(imageBuildCommand(), imageImportCommand(), imagePullCommand(), imageCheckCommand(), imageListCommand(), imagePinCommand(), imageDeleteCommand(), imagePruneCommand())
-	return c
+	return group(c, imageBuildCommand(), imageImportCommand(), imagePullCommand(), imageCheckCommand(), imageListCommand(), imagePinCommand(), imageDeleteCommand(), imagePruneCommand())
 }
 
 // imageNames completes the names of images, and folders.

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/base/proxy"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/node"
@@ -168,10 +169,8 @@ func joinWitness(ctx context.Context, run string, join client.JoinRequest) error
 		if err == nil {
 			return daemon.Join(ctx, join)
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, pollEvery) {
 			return err
-		case <-after():
 		}
 	}
 }

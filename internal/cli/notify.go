@@ -27,12 +27,10 @@ func notifyCommand() *cobra.Command {
 		Long: "The cluster reports VMs that are down, failovers, lost and regained protection, outages, crashes, damaged or full\n" +
 			"disks and failed snapshots. What happens within 15 seconds becomes one message, and its end becomes one all-clear.\n" +
 			"A heartbeat lets an outside service notice that the whole site is dead."}
-	group(c)
-	c.AddCommand(notifyAdd(), notifyList(), notifyTest(),
+	return group(c, notifyAdd(), notifyList(), notifyTest(),
 		asking("remove NAME", "Stop sending notifications to a target", 1, 1, targetName, func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			return a.client().RemoveNotificationTarget(ctx, list[0])
 		}))
-	return c
 }
 
 // targetFields has the API's name for each flag of notify add.

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/term"
@@ -60,14 +61,12 @@ func awaitPowerOff(ctx context.Context, w io.Writer, a *asks, c *client.Client, 
 				fmt.Fprintf(w, "%s has powered off, after %v\n", v.Name, time.Since(began).Round(100*time.Millisecond))
 			})
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, pollEvery) {
 			if context.Cause(ctx) != context.DeadlineExceeded {
 				return fmt.Errorf("interrupted: the guest was asked to shut down; tandem info %s shows whether the guest powers off", before.Name)
 			}
 			return fmt.Errorf("%s has not powered off within %v: the guest is still shutting down, or ignores the power button; tandem stop %s --yes cuts its power",
 				before.Name, timeout, before.Name)
-		case <-after():
 		}
 	}
 }
@@ -301,11 +300,9 @@ func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *client.Client, 
 		if v.Off() {
 			return fmt.Errorf("%s was powered off during the test: tandem events %[1]s shows why", v.Name)
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, pollEvery) {
 			return fmt.Errorf("%s is %s (%s) after %v, in epoch %d (%d before the test): tandem events %s shows why", v.Name, v.Status, v.Detail,
 				time.Since(began).Round(time.Second), v.Epoch, before.Epoch, v.Name)
-		case <-after():
 		}
 	}
 }
@@ -421,7 +418,7 @@ func (s *session) again(ctx context.Context) (net.Conn, error) {
 			return nil, nil
 		case <-ctx.Done():
 			return nil, nil
-		case <-after():
+		case <-time.After(pollEvery):
 		}
 	}
 }

@@ -37,7 +37,7 @@ type orderState struct {
 // await returns when the order has been carried out. It fails with the cause if the order is stuck, or if ctx ends.
 func (o order) await(ctx context.Context, w io.Writer) error {
 	progress, answered := time.Now(), time.Now()
-	for told, why := false, "the daemon has not answered."; ; <-after() {
+	for told, why := false, "the daemon has not answered."; ; time.Sleep(pollEvery) {
 		s, err := o.look(ctx)
 		switch {
 		case err == nil && s.done, client.Missing(err):

@@ -44,7 +44,7 @@ func askOverview(ctx context.Context, daemon *client.Client) (overview.Overview,
 	defer cancel()
 	info, err := daemon.Info(ctx)
 	for end := time.Now().Add(startWait); err == nil && info.Conditions.Has(condition.DaemonStarting) && time.Now().Before(end); {
-		<-after()
+		time.Sleep(pollEvery)
 		info, err = daemon.Info(ctx)
 	}
 	if info.Conditions.Has(condition.DaemonStarting) {

@@ -23,7 +23,7 @@ const startTime = 10 * time.Minute
 func awaitOff(ctx context.Context, daemon *client.Client, vm string) error {
 	ctx, cancel := context.WithTimeout(ctx, stuckTime)
 	defer cancel()
-	for why := "the daemon has not answered"; ; <-after() {
+	for why := "the daemon has not answered"; ; time.Sleep(pollEvery) {
 		switch v, err := daemon.VM(ctx, vm); {
 		case err == nil && v.Off(), client.Missing(err):
 			return nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/host/process"
 	"tandem/internal/machine/event"
 )
@@ -128,10 +129,8 @@ func (r *recording) connect(ctx context.Context) (conn net.Conn, err error) {
 		return r.cluster.Record(ctx, r.vm, r.ring)
 	}
 	for said := ""; ; {
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, r.pause) {
 			return nil, errRecordingStopped
-		case <-time.After(r.pause):
 		}
 		v, err := r.cluster.VM(ctx, r.vm)
 		switch {

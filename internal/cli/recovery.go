@@ -158,7 +158,7 @@ func clusterLeave() *cobra.Command {
 			} else if err != nil {
 				return err
 			}
-			for end := time.Now().Add(leaveTime); ctx.Err() == nil && time.Now().Before(end); <-after() {
+			for end := time.Now().Add(leaveTime); ctx.Err() == nil && time.Now().Before(end); time.Sleep(pollEvery) {
 				if i, err := daemon.Info(ctx); err == nil && i.Name == "" {
 					return nil
 				}

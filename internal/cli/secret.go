@@ -44,10 +44,8 @@ func secretCommand() *cobra.Command {
 			return a.client().DeleteSecret(ctx, list[0], list[1])
 		})
 	remove.Example = "  tandem secret delete db redis"
-	c := &cobra.Command{Use: "secret", Short: "Keep the passwords of checks where the API never returns them", Example: set.Example}
-	group(c)
-	c.AddCommand(set, show, remove)
-	return c
+	return group(&cobra.Command{Use: "secret", Short: "Keep the passwords of checks where the API never returns them", Example: set.Example},
+		set, show, remove)
 }
 
 // fromInput stands for a secret that comes from standard input, because all users can read a command's arguments.

@@ -15,11 +15,9 @@ import (
 )
 
 func snapshotCommand() *cobra.Command {
-	c := &cobra.Command{Use: "snapshot", Short: "Create, restore and manage snapshots of VMs"}
-	group(c)
-	c.AddCommand(takeSnapshotCommand(), listSnapshotsCommand(), restoreSnapshotCommand(), scheduleCommand(), exportSnapshotCommand(), importSnapshotCommand(),
+	return group(&cobra.Command{Use: "snapshot", Short: "Create, restore and manage snapshots of VMs"},
+		takeSnapshotCommand(), listSnapshotsCommand(), restoreSnapshotCommand(), scheduleCommand(), exportSnapshotCommand(), importSnapshotCommand(),
 		deleteSnapshotCommand())
-	return c
 }
 
 func deleteSnapshotCommand() *cobra.Command {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 )
@@ -187,10 +188,8 @@ func awaitProtection(ctx context.Context, a *asks, vm string, most time.Duration
 		if err != nil || v.Paired || !time.Now().Before(end) {
 			return v, err
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, pollEvery) {
 			return v, nil
-		case <-after():
 		}
 	}
 }

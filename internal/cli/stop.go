@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 )
 
 // guardsGuests is the first release whose daemon guards a guest's unflushed files and a VM's definition.
@@ -110,10 +111,8 @@ func (g *guestStop) stop(ctx context.Context, c *cobra.Command, vm guestSwitches
 		if unheard != nil || time.Since(asked) > askGuestAgain {
 			asked, unheard = time.Now(), vm.shutDown()
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, pollEvery) {
 			return errors.New("interrupted: the guest may have been asked to shut down, and its power was not cut")
-		case <-after():
 		}
 	}
 }

@@ -21,9 +21,7 @@ import (
 func taskCommand() *cobra.Command {
 	c := &cobra.Command{Use: "task", Short: "List, follow and cancel long work, such as moves, clones and rewinds",
 		Example: "  tandem task list\n  tandem task cancel k3vq7m2a"}
-	group(c)
-	c.AddCommand(listTasksCommand(), waitTaskCommand(), cancelTaskCommand())
-	return c
+	return group(c, listTasksCommand(), waitTaskCommand(), cancelTaskCommand())
 }
 
 func listTasksCommand() *cobra.Command {

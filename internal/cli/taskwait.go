@@ -78,7 +78,7 @@ func (w *waiter) waitUnless(ctx context.Context, leave bool, result any) error {
 // wait returns the task once it has ended in any way.
 func (w *waiter) wait(ctx context.Context) (client.Task, error) {
 	lines := taskLines{w: w.stderr}
-	for ; ; <-after() {
+	for ; ; time.Sleep(pollEvery) {
 		switch t, err := w.look(ctx, w.task); {
 		case ctx.Err() != nil:
 			return t, w.interrupted(ctx)
@@ -129,7 +129,7 @@ const restartPatience = 5 * time.Minute
 
 // look calls view until the daemon answers.
 func (w *waiter) look(ctx context.Context, view taskView) (client.Task, error) {
-	for began, told := time.Now(), false; ; <-after() {
+	for began, told := time.Now(), false; ; time.Sleep(pollEvery) {
 		switch t, err := view(ctx); {
 		case err == nil || client.Missing(err) || ctx.Err() != nil:
 			return t, err
@@ -165,7 +165,7 @@ func (w *waiter) showMeanwhile(ctx context.Context) (stop func()) {
 	var shown sync.WaitGroup
 	shown.Go(func() {
 		for _, err := w.wait(showing); client.Missing(err); _, err = w.wait(showing) {
-			<-after()
+			time.Sleep(pollEvery)
 		}
 	})
 	return func() { cancel(); shown.Wait() }

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/term"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 )
 
 // view is what tandem top knows of a cluster.
@@ -347,10 +348,7 @@ func watch(ctx context.Context, c *client.Client, v *view, out *os.File) error {
 		})
 		v.lost = err
 		v.draw(out)
-		select {
-		case <-ctx.Done():
-		case <-time.After(topRetry):
-		}
+		async.Sleep(ctx, topRetry)
 	}
 	return nil
 }

@@ -169,7 +169,7 @@ func awaitRepair(ctx context.Context, stderr io.Writer, a *asks, first client.Ta
 	fetch := a.waiter(stderr)
 	fetch.id = later(client.TaskArchiveFetch)
 	for began := time.Now(); fetch.id == ""; fetch.id = later(client.TaskArchiveFetch) {
-		if <-after(); time.Since(began) > repairTime || ctx.Err() != nil {
+		if time.Sleep(pollEvery); time.Since(began) > repairTime || ctx.Err() != nil {
 			return ""
 		}
 	}

@@ -26,14 +26,12 @@ import (
 // vmCommands are those about the VMs of a cluster.
 func vmCommands() []*cobra.Command {
 	ft := &cobra.Command{Use: "ft", Short: "Manage a VM's fault tolerance (FT)"}
-	group(ft)
-	ft.AddCommand(
+	group(ft,
 		ftEnable(), ftDisable(), ftStatus(), acceptCommand(), testFailover(),
 		moveCommand("migrate-backup", "Move a VM's backup to another host", "The old backup stops only when the new one can take over, so the VM stays protected. If no other\n"+
 			"server has room for that, the command prints a warning before it starts.", "backup"))
 	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}
-	group(disk)
-	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), verifyDiskCommand(), listDisksCommand(), deleteDiskCommand(), acceptDriveCommand())
+	group(disk, attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), verifyDiskCommand(), listDisksCommand(), deleteDiskCommand(), acceptDriveCommand())
 	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, cdromCommand(), linkCommand(), snapshotCommand(), archiveCommand(), rewindCommand(), taskCommand(),
 		startCommand(),
 		stopCommand(),

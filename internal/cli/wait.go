@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
@@ -55,13 +56,11 @@ func (p *portWait) await(ctx context.Context, w io.Writer, a *asks, vm string) e
 				fmt.Fprintf(w, "%s answers at port %d, after %.1f s\n", vm, p.port, time.Since(began).Seconds())
 			})
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, pollEvery) {
 			if context.Cause(ctx) != context.DeadlineExceeded {
 				return fmt.Errorf("interrupted: %s is still starting", vm)
 			}
 			return fmt.Errorf("%s has not answered at port %d within %v (%w); tandem console %s shows how far the guest has booted", vm, p.port, p.most, err, vm)
-		case <-after():
 		}
 	}
 }

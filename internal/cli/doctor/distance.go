@@ -11,12 +11,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 )
 
 // The longest round trips that get no warning.
@@ -43,16 +43,10 @@ func (d *Doctor) distances(ctx context.Context) (grade, found, remedy string) {
 	hosts := slices.Clone(d.cluster.hosts)
 	onWitness := slices.ContainsFunc(hosts, func(h client.NodeInfo) bool { return h.Self && h.Witness })
 	hosts = slices.DeleteFunc(hosts, func(h client.NodeInfo) bool { return h.Self })
-	list := make([]distance, len(hosts))
-	var all sync.WaitGroup
-	for i, h := range hosts {
-		all.Go(func() {
-			trip, err := roundTrip(ctx, cmp.Or(h.Join, net.JoinHostPort(h.Address, strconv.Itoa(d.Port))))
-			list[i] = distance{h.Name, onWitness || h.Witness, trip, err}
-		})
-	}
-	all.Wait()
-	return judgeDistances(list)
+	return judgeDistances(async.Map(hosts, func(h client.NodeInfo) distance {
+		trip, err := roundTrip(ctx, cmp.Or(h.Join, net.JoinHostPort(h.Address, strconv.Itoa(d.Port))))
+		return distance{h.Name, onWitness || h.Witness, trip, err}
+	}))
 }
 
 // roundTrip returns the shortest of a few TCP handshakes. A refusal takes one round trip too.

@@ -38,20 +38,6 @@ func daysOf(kvs []*mvccpb.KeyValue) (days []availability.Day) {
 	return days
 }
 
-// get reads some ranges at one revision.
-func (c *Client) get(ctx context.Context, gets ...clientv3.Op) (ranges [][]*mvccpb.KeyValue, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, nil, gets, nil)
-	if err != nil {
-		return nil, err
-	}
-	for i := range gets {
-		ranges = append(ranges, ranged(resp, i).Kvs)
-	}
-	return ranges, nil
-}
-
 // Period is the part of a VM's record of outages that a report needs.
 type Period struct {
 	First availability.Day   // of the whole record; it is empty if the VM has no record
@@ -164,17 +150,7 @@ func (c *Client) paintDays(ctx context.Context, days []vmDay) error {
 		return err
 	}
 	for vm := range longer {
-		_ = c.trimDays(ctx, vm) // the next new day tries again
+		_ = c.trim(ctx, daysKey(vm), availability.KeptDays) // the next new day tries again
 	}
 	return nil
-}
-
-// trimDays keeps the newest days. It counts them, so that a wrong clock can't empty the record.
-func (c *Client) trimDays(ctx context.Context, vm string) error {
-	ranges, err := c.get(ctx, clientv3.OpGet(daysKey(vm), clientv3.WithPrefix(), clientv3.WithKeysOnly()))
-	if err != nil || len(ranges[0]) <= availability.KeptDays {
-		return err
-	}
-	oldest := ranges[0][len(ranges[0])-availability.KeptDays]
-	return c.writeIfAll(ctx, nil, clientv3.OpDelete(daysKey(vm), clientv3.WithRange(string(oldest.Key))))
 }

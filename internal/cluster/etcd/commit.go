@@ -7,10 +7,58 @@ import (
 	"errors"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/raft/v3"
 	"google.golang.org/grpc/status"
 )
+
+// get reads some ranges at one revision.
+func (c *Client) get(ctx context.Context, gets ...clientv3.Op) (ranges [][]*mvccpb.KeyValue, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	resp, err := c.transact(ctx, nil, gets, nil)
+	if err != nil {
+		return nil, err
+	}
+	for i := range gets {
+		ranges = append(ranges, ranged(resp, i).Kvs)
+	}
+	return ranges, nil
+}
+
+// value reads one key, and the revision that wrote it. That is 0 if the key is missing.
+func (c *Client) value(ctx context.Context, key string) (_ []byte, revision int64, _ error) {
+	ranges, err := c.get(ctx, clientv3.OpGet(key))
+	if err != nil || len(ranges[0]) == 0 {
+		return nil, 0, err
+	}
+	return ranges[0][0].Value, ranges[0][0].ModRevision, nil
+}
+
+func (c *Client) writeIf(ctx context.Context, when clientv3.Cmp, ops ...clientv3.Op) error {
+	return c.writeIfAll(ctx, []clientv3.Cmp{when}, ops...)
+}
+
+// writeIfAll returns ErrChanged if a condition is false.
+func (c *Client) writeIfAll(ctx context.Context, when []clientv3.Cmp, ops ...clientv3.Op) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	resp, err := c.transact(ctx, append([]clientv3.Cmp{c.ours()}, when...), ops, nil)
+	if err == nil && !resp.Succeeded {
+		return ErrChanged
+	}
+	return err
+}
+
+// trim deletes all but the last keys under a prefix. It counts them, so that a wrong clock can't empty a record whose keys are times.
+func (c *Client) trim(ctx context.Context, prefix string, kept int) error {
+	ranges, err := c.get(ctx, clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly()))
+	if err != nil || len(ranges[0]) <= kept {
+		return err
+	}
+	return c.writeIfAll(ctx, nil, clientv3.OpDelete(prefix, clientv3.WithRange(string(ranges[0][len(ranges[0])-kept].Key))))
+}
 
 var errNewLeader = errors.New("etcd has a new leader")
 

@@ -76,6 +76,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"tandem/internal/base/async"
 	"tandem/internal/base/certs"
 	"tandem/internal/base/textfile"
 	"tandem/internal/cluster/registry"
@@ -338,10 +339,7 @@ func (c *Client) transact(ctx context.Context, when []clientv3.Cmp, then, otherw
 		if !elects || time.Now().After(end) {
 			break
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(electionPatience / 30):
-		}
+		async.Sleep(ctx, electionPatience/30)
 	}
 	if err != nil {
 		return nil, failed(err)

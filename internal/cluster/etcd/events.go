@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 )
 
 // KeptEvents is how many events of each VM are kept.
@@ -96,9 +97,6 @@ func (c *Client) WatchEvents(ctx context.Context, f func(vm string, e client.Eve
 			}
 		}
 		cancel()
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		async.Sleep(ctx, time.Second)
 	}
 }

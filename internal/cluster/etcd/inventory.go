@@ -18,14 +18,12 @@ const inventoriesKey = root + "snapshot-inventories/"
 
 // Inventories returns what each host has last reported, by host.
 func (c *Client) Inventories(ctx context.Context) (map[string]registry.Inventory, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(inventoriesKey, clientv3.WithPrefix())}, nil)
+	ranges, err := c.get(ctx, clientv3.OpGet(inventoriesKey, clientv3.WithPrefix()))
 	if err != nil {
 		return nil, err
 	}
 	all := map[string]registry.Inventory{}
-	for _, kv := range ranged(resp, 0).Kvs {
+	for _, kv := range ranges[0] {
 		var has registry.Inventory
 		if err := json.Unmarshal(kv.Value, &has); err != nil {
 			return nil, fmt.Errorf("etcd: record %s is damaged: %w", kv.Key, err)
@@ -37,11 +35,5 @@ func (c *Client) Inventories(ctx context.Context) (map[string]registry.Inventory
 
 // SaveInventory records which snapshots a host has.
 func (c *Client) SaveInventory(ctx context.Context, host string, has registry.Inventory) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours()}, []clientv3.Op{clientv3.OpPut(inventoriesKey+host, encode(has))}, nil)
-	if err == nil && !resp.Succeeded {
-		return ErrChanged
-	}
-	return err
+	return c.writeIfAll(ctx, nil, clientv3.OpPut(inventoriesKey+host, encode(has)))
 }

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"tandem/internal/base/async"
 )
 
 // Member is a member of etcd.
@@ -102,10 +104,8 @@ func (c *Client) addLearner(ctx context.Context, peer string) error {
 		if !errors.Is(err, rpctypes.ErrTooManyLearners) && !errors.Is(err, rpctypes.ErrUnhealthy) {
 			return fmt.Errorf("etcd: add %s: %w", peer, err)
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, 300*time.Millisecond) {
 			return fmt.Errorf("etcd: add %s: %w; check that all members are running, and that no other host is joining right now", peer, err)
-		case <-time.After(300 * time.Millisecond):
 		}
 	}
 }

@@ -43,8 +43,6 @@ func readRecord[T any](ctx context.Context, c *Client, key string) (record T, re
 // events to the cluster's events. It returns ErrChanged if another host has written the log since it
 // was read.
 func (c *Client) SaveComponentLog(ctx context.Context, log registry.ComponentLog) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	count := min(len(log.Unsent), eventsPerTransaction)
 	events := log.Unsent[:count]
 	log.Unsent = log.Unsent[count:]
@@ -61,22 +59,8 @@ func (c *Client) SaveComponentLog(ctx context.Context, log registry.ComponentLog
 		}
 		keys[key] = true
 	}
-	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), unchanged(outagesKey, log.Revision)}, ops, nil)
-	if err != nil {
+	if err := c.writeIf(ctx, unchanged(outagesKey, log.Revision), ops...); err != nil {
 		return err
 	}
-	if !resp.Succeeded {
-		return ErrChanged
-	}
-	return c.trimEvents(ctx)
-}
-
-// trimEvents deletes all but the newest KeptEvents events of the cluster.
-func (c *Client) trimEvents(ctx context.Context) error {
-	resp, err := c.c.Get(ctx, eventsKey(""), clientv3.WithPrefix(), clientv3.WithKeysOnly())
-	if err != nil || len(resp.Kvs) <= KeptEvents {
-		return err
-	}
-	_, err = c.c.Delete(ctx, eventsKey(""), clientv3.WithRange(string(resp.Kvs[len(resp.Kvs)-KeptEvents].Key)))
-	return err
+	return c.trim(ctx, eventsKey(""), KeptEvents)
 }

@@ -19,18 +19,16 @@ func markKey(m registry.SnapshotMark) string { return marksKey + m.VM + "/" + m.
 
 // SnapshotMarks returns the marks of a VM's snapshots, or those of all VMs if vm is empty.
 func (c *Client) SnapshotMarks(ctx context.Context, vm string) ([]registry.SnapshotMark, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	prefix := marksKey
 	if vm != "" {
 		prefix += vm + "/"
 	}
-	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(prefix, clientv3.WithPrefix())}, nil)
+	ranges, err := c.get(ctx, clientv3.OpGet(prefix, clientv3.WithPrefix()))
 	if err != nil {
 		return nil, err
 	}
 	var marks []registry.SnapshotMark
-	for _, kv := range ranged(resp, 0).Kvs {
+	for _, kv := range ranges[0] {
 		m := registry.SnapshotMark{Revision: kv.ModRevision}
 		if err := json.Unmarshal(kv.Value, &m); err != nil || !ValidName(m.VM) {
 			return nil, fmt.Errorf("etcd: record %s is damaged", kv.Key)
@@ -51,15 +49,9 @@ func (c *Client) DropSnapshotMark(ctx context.Context, m registry.SnapshotMark) 
 }
 
 func (c *Client) changeMark(ctx context.Context, m registry.SnapshotMark, op clientv3.Op) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	when := []clientv3.Cmp{c.ours()}
+	var when []clientv3.Cmp
 	if m.Revision != 0 {
 		when = append(when, unchanged(markKey(m), m.Revision))
 	}
-	resp, err := c.transact(ctx, when, []clientv3.Op{op}, nil)
-	if err == nil && !resp.Succeeded {
-		return ErrChanged
-	}
-	return err
+	return c.writeIfAll(ctx, when, op)
 }

@@ -40,13 +40,11 @@ func (c *Client) Task(ctx context.Context, id string) (t registry.Task, found bo
 }
 
 func (c *Client) readTasks(ctx context.Context, id string, how ...clientv3.OpOption) (list []registry.Task, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(tasksKey+id, how...), clientv3.OpGet(endedKey+id, how...)}, nil)
+	ranges, err := c.get(ctx, clientv3.OpGet(tasksKey+id, how...), clientv3.OpGet(endedKey+id, how...))
 	if err != nil {
 		return nil, err
 	}
-	for _, kv := range slices.Concat(ranged(resp, 0).Kvs, ranged(resp, 1).Kvs) {
+	for _, kv := range slices.Concat(ranges...) {
 		t, err := decodeTask(kv)
 		if err != nil {
 			return nil, fmt.Errorf("etcd: record %s is damaged: %w", kv.Key, err)
@@ -78,18 +76,4 @@ func (c *Client) SaveTask(ctx context.Context, t registry.Task) error {
 // DropTask forgets a task.
 func (c *Client) DropTask(ctx context.Context, id string) error {
 	return c.writeIf(ctx, c.ours(), clientv3.OpDelete(tasksKey+id), clientv3.OpDelete(endedKey+id))
-}
-
-func (c *Client) writeIf(ctx context.Context, when clientv3.Cmp, ops ...clientv3.Op) error {
-	return c.writeIfAll(ctx, []clientv3.Cmp{when}, ops...)
-}
-
-func (c *Client) writeIfAll(ctx context.Context, when []clientv3.Cmp, ops ...clientv3.Op) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, append([]clientv3.Cmp{c.ours()}, when...), ops, nil)
-	if err == nil && !resp.Succeeded {
-		return ErrChanged
-	}
-	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/registry"
 )
 
@@ -41,14 +42,8 @@ func fromStored(c registry.Claim) registry.Claim {
 
 // ReplaceClaim makes, ends or completes a reservation, if the VM's claim is still that of the snapshot.
 func (c *Client) ReplaceClaim(ctx context.Context, s *registry.Snapshot, vm string, claim registry.Claim) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	key := claimKey(vm)
-	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), unchanged(key, s.Mods[key])}, []clientv3.Op{clientv3.OpPut(key, encode(toStored(claim)))}, nil)
-	if err == nil && !resp.Succeeded {
-		return ErrChanged
-	}
-	return err
+	return c.writeIf(ctx, unchanged(key, s.Mods[key]), clientv3.OpPut(key, encode(toStored(claim))))
 }
 
 // TieDir has a file for each VM whose primary on this host has entered a reserved epoch. Only the daemon writes there.
@@ -128,10 +123,8 @@ func (a *Arbiter) claimInEtcd(ctx context.Context, want registry.Claim, known he
 		if err != nil || v.cur.Epoch >= want.Epoch {
 			return v, err
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, reservedEvery) {
 			return v, ErrReserved
-		case <-time.After(reservedEvery):
 		}
 		known = held{}
 	}

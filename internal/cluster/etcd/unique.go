@@ -95,11 +95,11 @@ const (
 func (c *Client) ReserveName(ctx context.Context, name, peer string) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	holder, revision, err := c.reservation(ctx, name)
+	holder, revision, err := c.value(ctx, joiningKey+name)
 	if err != nil {
 		return err
 	}
-	if holder == "" || holder == peer {
+	if len(holder) == 0 || string(holder) == peer {
 		var lease *clientv3.LeaseGrantResponse
 		if lease, err = c.c.Grant(ctx, int64(joinTime/time.Second)); err != nil {
 			return failed(err)
@@ -115,20 +115,9 @@ func (c *Client) ReserveName(ctx context.Context, name, peer string) error {
 
 // ReleaseName ends a host's reservation after its join has failed.
 func (c *Client) ReleaseName(ctx context.Context, name, peer string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	holder, revision, err := c.reservation(ctx, name)
-	if err != nil || holder != peer {
+	holder, revision, err := c.value(ctx, joiningKey+name)
+	if err != nil || string(holder) != peer {
 		return err
 	}
 	return c.writeIf(ctx, unchanged(joiningKey+name, revision), clientv3.OpDelete(joiningKey+name))
-}
-
-func (c *Client) reservation(ctx context.Context, name string) (peer string, revision int64, _ error) {
-	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(joiningKey + name)}, nil)
-	if err != nil || len(ranged(resp, 0).Kvs) == 0 {
-		return "", 0, err
-	}
-	kv := ranged(resp, 0).Kvs[0]
-	return string(kv.Value), kv.ModRevision, nil
 }

@@ -25,19 +25,8 @@ func putVariables(vm string, v client.Variables) clientv3.Op {
 
 // Variables returns a VM's UEFI variables.
 func (c *Client) Variables(ctx context.Context, vm string) (client.Variables, error) {
-	v, _, err := c.variables(ctx, vm)
+	v, _, err := c.value(ctx, variablesKey(vm))
 	return v, err
-}
-
-func (c *Client) variables(ctx context.Context, vm string) (v client.Variables, revision int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(variablesKey(vm))}, nil)
-	if err != nil || len(ranged(resp, 0).Kvs) == 0 {
-		return nil, 0, err
-	}
-	kv := ranged(resp, 0).Kvs[0]
-	return kv.Value, kv.ModRevision, nil
 }
 
 // SaveVariables replaces a VM's UEFI variables, and does nothing if a newer epoch has been claimed. The
@@ -50,7 +39,7 @@ func (c *Client) SaveVariables(ctx context.Context, vm string, epoch uint64, v c
 		if err != nil || claim.Epoch > epoch {
 			return err
 		}
-		stored, revision, err := c.variables(ctx, vm)
+		stored, revision, err := c.value(ctx, variablesKey(vm))
 		if err != nil || bytes.Equal(stored, v) {
 			return err
 		}

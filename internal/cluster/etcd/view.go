@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/singleflight"
 
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/registry"
 )
@@ -212,10 +213,7 @@ func (c *Client) Watch(ctx context.Context, changed func()) {
 				v.apply(watch, resp.Events)
 			}
 		}
-		select {
-		case <-watch.Done():
-		case <-time.After(time.Second):
-		}
+		async.Sleep(watch, time.Second)
 		cancel()
 	}
 }

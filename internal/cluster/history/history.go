@@ -94,25 +94,17 @@ var magic = []byte("tandem history 1\n")
 type File struct{ f *os.File }
 
 // Open opens a file for writing, and creates it if necessary.
-func Open(path string) (*File, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkMagic(f, true); err != nil {
-		f.Close()
-		return nil, err
-	}
-	return &File{f}, nil
-}
+func Open(path string) (*File, error) { return openFile(path, os.O_RDWR|os.O_CREATE) }
 
 // OpenReadOnly opens a file for reading.
-func OpenReadOnly(path string) (*File, error) {
-	f, err := os.Open(path)
+func OpenReadOnly(path string) (*File, error) { return openFile(path, os.O_RDONLY) }
+
+func openFile(path string, flag int) (*File, error) {
+	f, err := os.OpenFile(path, flag, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkMagic(f, false); err != nil {
+	if err := checkMagic(f, flag != os.O_RDONLY); err != nil {
 		f.Close()
 		return nil, err
 	}

@@ -4,11 +4,8 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 
 	"tandem/internal/base/release"
@@ -22,11 +19,7 @@ const releaseFile = "release"
 // It returns the release of the directory.
 func (n *Node) checkOwnReleases() (stored release.Number, _ error) {
 	path := filepath.Join(n.local.State, releaseFile)
-	text, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(text, &stored)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := local.LoadJSON(path, &stored); err != nil {
 		return 0, fmt.Errorf("%s can't be read (%w): remove it, unless a newer release has run on this machine", path, err)
 	}
 	if err := release.Check("the state directory "+n.local.State, max(stored, release.Current)); err != nil {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/base/release"
 	"tandem/internal/core/world"
 )
@@ -64,7 +65,7 @@ func (l *Link) accept() {
 			return
 		case err != nil: // too many open files, say
 			l.diagnose("the channel can't accept a connection", "error", err)
-			sleep(l.ctx, 50*time.Millisecond)
+			async.Sleep(l.ctx, 50*time.Millisecond)
 			continue
 		}
 		if !l.enter(c) {
@@ -228,7 +229,7 @@ func (l *Link) dialUntilConnected(to *target) {
 			said = err.Error()
 			l.cfg.Log.Warn("can't connect to the peer yet", "address", addr, "error", err)
 		}
-		sleep(to.ctx, wait)
+		async.Sleep(to.ctx, wait)
 	}
 }
 
@@ -283,11 +284,4 @@ func (l *Link) introduce(ctx context.Context, c *conn, self world.Peer) error {
 		return err
 	}
 	return l.admit(ctx, c, netip.AddrPortFrom(local.Addr(), port), remote)
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -44,6 +44,7 @@ import (
 	"syscall"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/core/world/durable"
 	"tandem/internal/core/world/overlap"
 	"tandem/internal/machine/event"
@@ -352,10 +353,7 @@ func (d *Disk) reconnect(ctx context.Context) *session {
 			d.wake()
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		async.Sleep(ctx, pause)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/host/control"
 	"tandem/internal/host/site"
 	"tandem/internal/host/tap"
@@ -36,10 +37,8 @@ type attempt struct {
 // repeat tries until ctx ends. Nobody waits for it, because a write to a drive that hangs may never return.
 func (a *attempt) repeat(ctx context.Context, applies func() bool, try func() error) {
 	for pause := time.Duration(0); ; {
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 		if pause = rehearseAgain / 4; !a.begin(applies()) {
 			continue

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/core/history"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
@@ -113,7 +114,7 @@ func (w *Writer) takeBase(ctx context.Context) error {
 		if err := a.finish(ctx, todo, l); !errors.Is(err, errBusy) {
 			return err
 		}
-		if !sleep(ctx, 500*time.Millisecond) {
+		if !async.Sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/core/history"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
@@ -37,7 +38,7 @@ type bases struct {
 func (w *Writer) keepBases(ctx context.Context) {
 	const shortest, longest = 250 * time.Millisecond, 30 * time.Second
 	backlog := w.Spool.state().added // load must find that in the archive
-	for pause := shortest; sleep(ctx, pause); {
+	for pause := shortest; async.Sleep(ctx, pause); {
 		w.mu.Lock()
 		begun := w.log.begun
 		w.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/core/history"
 	"tandem/internal/services/archive"
 )
@@ -69,7 +70,7 @@ func (w *Writer) keepProving(ctx context.Context) {
 	p.rehearsal = w.History.Metered(&p.meter).NewRehearsal()
 	var next time.Time
 	var checkFailed history.Millis
-	for sleep(ctx, 250*time.Millisecond) {
+	for async.Sleep(ctx, 250*time.Millisecond) {
 		policy := w.VM.Policy()
 		if policy.CheckFailed != checkFailed {
 			checkFailed, next, p.thoroughAt = policy.CheckFailed, time.Time{}, time.Time{}

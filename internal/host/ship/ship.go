@@ -29,6 +29,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/core/history"
 	"tandem/internal/host/feed"
 	"tandem/internal/machine/event"
@@ -170,7 +171,7 @@ func (w *Writer) Progress() Progress {
 
 // keepPruning deletes old history now and then. The first time is early, because a VM may never run for long.
 func (w *Writer) keepPruning(ctx context.Context) {
-	for last, longest := time.Now(), 30*time.Minute; sleep(ctx, time.Second); {
+	for last, longest := time.Now(), 30*time.Minute; async.Sleep(ctx, time.Second); {
 		p := w.VM.Policy()
 		if !p.Prune || time.Since(last) < min(max(p.Pruning.Keep/8, 10*time.Second), longest) || w.Progress().Trouble != nil {
 			continue
@@ -185,15 +186,5 @@ func (w *Writer) keepPruning(ctx context.Context) {
 			w.VM.Notice(fmt.Errorf("old history was not deleted from the archive: %w; if its credentials can't delete, add it again with --append-only", err))
 		}
 		last, longest = time.Now(), 24*time.Hour
-	}
-}
-
-// sleep reports false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/core/history"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/services/archive"
@@ -157,7 +158,7 @@ func (s *Spool) Upload(ctx context.Context) {
 			case <-s.added:
 			}
 		} else if !s.upload(archive.RetryFor(ctx, archive.ShortRetry), queue) {
-			sleep(ctx, 2*time.Second)
+			async.Sleep(ctx, 2*time.Second)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/services/filedisk"
 )
 
@@ -83,10 +84,8 @@ func (s *store) lookForMissing(ctx context.Context) {
 			s.log.Error("some exports can't be opened; the store keeps trying", "every", s.look, "error", err)
 		}
 		said = text
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, s.look) {
 			return
-		case <-time.After(s.look):
 		}
 	}
 }

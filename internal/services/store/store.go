@@ -65,6 +65,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/base/canary"
 	"tandem/internal/base/deadpeer"
 	"tandem/internal/services/filedisk"
@@ -196,10 +197,7 @@ func (s *store) accept(ctx context.Context, ln net.Listener) error {
 			return err
 		case err != nil: // such as too many open files: it may pass
 			s.log.Warn("accepting a client", "error", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(50 * time.Millisecond):
-			}
+			async.Sleep(ctx, 50*time.Millisecond)
 		default:
 			s.admit(nc)
 		}

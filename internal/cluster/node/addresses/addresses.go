@@ -15,9 +15,9 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/peers"
@@ -206,26 +206,21 @@ func (as *Agents) Test(ctx context.Context, vm string) ([]client.AddressTest, er
 	if err != nil {
 		return nil, err
 	}
-	names := s.ServerNames()
-	found := make([][]client.AddressTest, len(names))
-	var asking sync.WaitGroup
-	for at, name := range names {
-		asking.Go(func() {
-			var err error
-			if h, _ := s.Node(name); name == as.Records.Self() {
-				found[at], err = as.TestHere(ctx, vm)
-			} else {
-				err = as.Peers.AskPeer(ctx, h, peers.PeerTime+rehearsalTime, "POST", "vms/"+url.PathEscape(vm)+"/address-test", nil, &found[at])
+	found := async.Map(s.ServerNames(), func(name string) (tests []client.AddressTest) {
+		var err error
+		if h, _ := s.Node(name); name == as.Records.Self() {
+			tests, err = as.TestHere(ctx, vm)
+		} else {
+			err = as.Peers.AskPeer(ctx, h, peers.PeerTime+rehearsalTime, "POST", "vms/"+url.PathEscape(vm)+"/address-test", nil, &tests)
+		}
+		if err != nil {
+			tests = nil
+			for _, a := range s.AgentsOf(v) {
+				tests = append(tests, client.AddressTest{Address: a.Public.Address, Server: name, Trouble: "its daemon could not be asked: " + err.Error()})
 			}
-			if err != nil {
-				found[at] = nil
-				for _, a := range s.AgentsOf(v) {
-					found[at] = append(found[at], client.AddressTest{Address: a.Public.Address, Server: name, Trouble: "its daemon could not be asked: " + err.Error()})
-				}
-			}
-		})
-	}
-	asking.Wait()
+		}
+		return tests
+	})
 	list := append([]client.AddressTest{}, slices.Concat(found...)...)
 	slices.SortFunc(list, func(a, b client.AddressTest) int {
 		return cmp.Or(a.Address.Compare(b.Address), cmp.Compare(a.Server, b.Server))
@@ -239,13 +234,7 @@ func (as *Agents) TestHere(ctx context.Context, vm string) ([]client.AddressTest
 	if err != nil {
 		return nil, err
 	}
-	list := make([]client.AddressTest, len(s.AgentsOf(v)))
-	var running sync.WaitGroup
-	for at, a := range s.AgentsOf(v) {
-		running.Go(func() {
-			list[at] = client.AddressTest{Address: a.Public.Address, Server: as.Records.Self(), Trouble: as.Controller.rehearse(ctx, vm, a)}
-		})
-	}
-	running.Wait()
-	return list, nil
+	return async.Map(s.AgentsOf(v), func(a registry.AddressAgent) client.AddressTest {
+		return client.AddressTest{Address: a.Public.Address, Server: as.Records.Self(), Trouble: as.Controller.rehearse(ctx, vm, a)}
+	}), nil
 }

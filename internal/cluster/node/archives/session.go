@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/registry"
@@ -90,10 +91,8 @@ func (s *session) connect(ctx context.Context) error {
 func (s *session) follow(ctx context.Context, conn *feed.Conn) error {
 	err := conn.Send(history.Message{Kind: history.Follow})
 	for err == nil {
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, local.BeatEvery) {
 			return ctx.Err()
-		case <-time.After(local.BeatEvery):
 		}
 		now, m := s.records.Newest(), history.Message{Kind: history.Forget}
 		if r := now.Alive[now.Claims[s.vm].Node].Archived[s.vm]; r.Archive == s.target.ID && r.Run == uint64(s.sessionConfig.run) {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/services/archive"
@@ -52,10 +53,8 @@ func (sb *standby) keep(ctx context.Context, rc *records.Records, id string, a *
 		sb.mu.Lock()
 		sb.verdicts = verdicts
 		sb.mu.Unlock()
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/processes"
@@ -65,10 +66,8 @@ func NewCollector(lh *local.Host, rc *records.Records, hm *health.Monitor, table
 // Reflect sends the test frames of other machines back, from the moment this one is in a cluster until ctx ends.
 func (ec *Collector) Reflect(ctx context.Context) {
 	for ec.records.Self() == "" {
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, local.Tick) {
 			return
-		case <-time.After(local.Tick):
 		}
 	}
 	serve, err := ec.lan.Open(ec.records.Self(), ec.overhear, ec.pulsed)

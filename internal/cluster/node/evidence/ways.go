@@ -7,12 +7,12 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"sync"
 	"syscall"
 
 	"github.com/vishvananda/netlink"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
@@ -119,12 +119,7 @@ func (l tapWay) ask(ctx context.Context, q probe.Question) (o probe.Outcome) {
 	if port == nil {
 		return probe.Outcome{Impossible: true}
 	}
-	errs := make([]error, len(q.Stations))
-	var wg sync.WaitGroup
-	for i, station := range q.Stations {
-		wg.Go(func() { errs[i] = port.Ask(ctx, l.request(q, station)) })
-	}
-	wg.Wait()
+	errs := async.Map(q.Stations, func(station registry.Station) error { return port.Ask(ctx, l.request(q, station)) })
 	o.Impossible = true
 	for i, err := range errs {
 		o.Impossible = o.Impossible && errors.Is(err, lan.ErrNoWay)

@@ -11,7 +11,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -94,11 +93,7 @@ func (ct *Controller) Load(ctx context.Context) error {
 }
 
 func readJSON(path string, to any) error {
-	text, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(text, to)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := local.LoadJSON(path, to); err != nil {
 		return unrecorded(err, path)
 	}
 	return nil

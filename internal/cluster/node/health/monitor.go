@@ -15,7 +15,6 @@ package health
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"net/netip"
@@ -259,7 +258,7 @@ func newOutageWriter(path string, h *Monitor) *outageWriter {
 	if st, err := os.Stat(path); err == nil {
 		w.read = st.ModTime().UTC()
 	}
-	if b, err := os.ReadFile(path); err != nil || json.Unmarshal(b, &w.journal) != nil {
+	if local.LoadJSON(path, &w.journal) != nil {
 		w.journal = journal{}
 	}
 	return w

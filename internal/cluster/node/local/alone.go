@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"tandem/internal/base/async"
 )
 
 // A daemon that was killed takes a moment to go, longer on a busy host, and holds its
@@ -57,10 +59,8 @@ func await(ctx context.Context, passes error, try func() error) error {
 		if !errors.Is(err, passes) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, LookTime) {
 			return err
-		case <-time.After(LookTime):
 		}
 	}
 }

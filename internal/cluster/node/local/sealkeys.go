@@ -3,12 +3,9 @@
 package local
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
 
 	"tandem/internal/base/seal"
 )
@@ -19,11 +16,7 @@ const sealKeysFile = "secret-keys.json"
 // SealKeys returns the keys that open the secrets in the records. A witness has none.
 func (lh *Host) SealKeys() (seal.Keys, error) {
 	keys := seal.Keys{}
-	b, err := os.ReadFile(lh.PKI(sealKeysFile))
-	if err == nil {
-		err = json.Unmarshal(b, &keys)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := LoadJSON(lh.PKI(sealKeysFile), &keys); err != nil {
 		return nil, fmt.Errorf("%s can't be read (%w): copy that file from another server", lh.PKI(sealKeysFile), err)
 	}
 	return keys, nil

@@ -76,15 +76,8 @@ func (s *Settings) EtcdURLs() []string {
 
 func LoadSettings(state string) (*Settings, error) {
 	path := filepath.Join(state, SettingsFile)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	s := &Settings{}
-	if err == nil {
-		err = json.Unmarshal(b, s)
-	}
-	if err != nil {
+	var s *Settings
+	if err := LoadJSON(path, &s); err != nil {
 		return nil, fmt.Errorf("%s can't be read (%w): restore the file, or remove its directory and join the cluster again", path, err)
 	}
 	return s, nil
@@ -94,6 +87,17 @@ func (s *Settings) Save(state string) error {
 	s.urlsMu.Lock()
 	defer s.urlsMu.Unlock()
 	return SaveJSON(filepath.Join(state, SettingsFile), s)
+}
+
+// LoadJSON reads a file that SaveJSON has written. A file that is missing leaves v as it is, and is no error.
+func LoadJSON(path string, v any) error {
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return json.Unmarshal(b, v)
 }
 
 func SaveJSON(path string, v any) error {

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/controller"
 )
 
@@ -33,10 +34,8 @@ func RetryWhile(ctx context.Context, isTemporary func(error) bool, f func() erro
 		if err == nil || !isTemporary(err) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, Tick) {
 			return err
-		case <-time.After(Tick):
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"errors"
 	"os"
 	"slices"
-	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/keyring"
@@ -83,10 +83,8 @@ func (ks *Keys) meanwhile(ctx context.Context, set *local.Settings, told bool) (
 	ks.local.Go(func() {
 		defer close(done)
 		for {
-			select {
-			case <-ctx.Done():
+			if !async.Sleep(ctx, local.BeatEvery) {
 				return
-			case <-time.After(local.BeatEvery):
 			}
 			if is, err := ks.peers.Identity(); !told || err == nil && !ks.isCurrent(is, registry.Trust{CA: is.CA}) {
 				told, _ = ks.catchUp(ctx, set)

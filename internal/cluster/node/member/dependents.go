@@ -3,8 +3,6 @@
 package member
 
 import (
-	"encoding/json"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -23,9 +21,7 @@ import (
 
 // loadDependents reads the cluster.Dependents that an earlier daemon has stored.
 func loadDependents(state string) (d cluster.Dependents) {
-	if b, err := os.ReadFile(filepath.Join(state, local.DependentsFile)); err == nil {
-		_ = json.Unmarshal(b, &d.Hosts) // the file is replaced atomically, so it is never half written
-	}
+	_ = local.LoadJSON(filepath.Join(state, local.DependentsFile), &d.Hosts) // the file is replaced atomically, so it is never half written
 	return d
 }
 

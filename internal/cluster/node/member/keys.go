@@ -5,10 +5,8 @@ package member
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"sync"
@@ -158,16 +156,11 @@ type pendingKeys struct {
 func (ks *Keys) finishSaving(s *local.Settings) error {
 	ks.renewing.Lock()
 	defer ks.renewing.Unlock()
-	b, err := os.ReadFile(ks.local.PKI(local.KeptFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	var k pendingKeys
-	if err == nil {
-		err = json.Unmarshal(b, &k)
-	}
-	if err != nil {
+	var k *pendingKeys
+	if err := local.LoadJSON(ks.local.PKI(local.KeptFile), &k); err != nil {
 		return fmt.Errorf("the host's new certificate: %w", err)
+	} else if k == nil {
+		return nil
 	}
 	return ks.save(s, k.Admission, k.Key)
 }

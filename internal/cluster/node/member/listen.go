@@ -6,8 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/node/local"
 )
 
@@ -48,10 +48,8 @@ func (mb *Member) awaitAddress(ctx context.Context, s *local.Settings) error {
 			logged = err.Error()
 			mb.local.Log.Warn("this host can't take part in its cluster", "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, local.BeatEvery) {
 			return ctx.Err()
-		case <-time.After(local.BeatEvery):
 		}
 	}
 }

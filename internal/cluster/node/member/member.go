@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
@@ -86,10 +87,7 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings, guide Gu
 		case !errors.Is(err, etcd.ErrOut) && (!errors.Is(err, etcd.ErrRoster) || time.Now().After(end)):
 			return server, readded, err
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		async.Sleep(ctx, pause)
 	}
 }
 
@@ -283,10 +281,8 @@ func (mb *Member) awaitVotes(ctx context.Context) {
 				return
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, local.Tick) {
 			return
-		case <-time.After(local.Tick):
 		}
 	}
 }

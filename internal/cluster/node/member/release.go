@@ -6,9 +6,9 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/base/release"
 	"tandem/internal/cluster/node/peerquery"
 )
@@ -23,15 +23,10 @@ func (mb *Member) CheckReleases(ctx context.Context) error {
 	defer cancel()
 	set := mb.records.Settings()
 	servers := slices.DeleteFunc(mb.Caller.Servers(mb.History()), func(s peerquery.Server) bool { return set == nil || s.Removed || s.Cluster != set.Cluster })
-	errs := make([]error, len(servers))
-	var all sync.WaitGroup
-	for i, s := range servers {
-		all.Go(func() {
-			if n, err := mb.Caller.ReleaseOf(ctx, s.Machine.Machine); err == nil {
-				errs[i] = release.Check(s.Name, n)
-			}
-		})
-	}
-	all.Wait()
-	return cmp.Or(errs...)
+	return cmp.Or(async.Map(servers, func(s peerquery.Server) error {
+		if n, err := mb.Caller.ReleaseOf(ctx, s.Machine.Machine); err == nil {
+			return release.Check(s.Name, n)
+		}
+		return nil
+	})...)
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/node/local"
 )
 
@@ -35,10 +36,8 @@ func (mb *Member) awaitRoom(ctx context.Context, set *local.Settings) error {
 			mb.records.SetObstacle(err)
 			mb.local.Log.Error("this host can't take part in its cluster", "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, local.BeatEvery) {
 			return ctx.Err()
-		case <-time.After(local.BeatEvery):
 		}
 	}
 	return nil

@@ -19,10 +19,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/deliver"
 	"tandem/internal/cluster/etcd"
@@ -264,13 +264,7 @@ func (sd *sender) wants(target string) bool {
 
 // sendToAll tries some targets at once, and returns the outcome for each.
 func (nt *Notifier) sendToAll(ctx context.Context, m notify.Message, to []client.NotifyTarget) []error {
-	errs := make([]error, len(to))
-	var wg sync.WaitGroup
-	for i, target := range to {
-		wg.Go(func() { errs[i] = nt.local.System.Deliver(ctx, target, m) })
-	}
-	wg.Wait()
-	return errs
+	return async.Map(to, func(target client.NotifyTarget) error { return nt.local.System.Deliver(ctx, target, m) })
 }
 
 // send delivers a message, and notes which targets this host has failed to reach.

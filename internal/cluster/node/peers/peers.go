@@ -15,10 +15,10 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"sync"
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
@@ -161,19 +161,12 @@ type peerAnswer[T any] struct {
 
 // AskEach asks all other servers at once. Hosts that are known to be down get little time.
 func AskEach[T any](ctx context.Context, ps *Peers, s *registry.Snapshot, path string) []peerAnswer[T] {
-	peers := ps.records.SnapshotPeers(s)
-	answers := make([]peerAnswer[T], len(peers))
-	var asking sync.WaitGroup
-	for i, peer := range peers {
-		timeout := PeerTime
-		if _, up := s.Alive[peer.Name]; !up { // its daemon may have only just started
+	return async.Map(ps.records.SnapshotPeers(s), func(peer client.Node) peerAnswer[T] {
+		a, timeout := peerAnswer[T]{Peer: peer}, PeerTime
+		if !s.IsAlive(peer.Name) { // its daemon may have only just started
 			timeout = local.Tick
 		}
-		asking.Go(func() {
-			answers[i].Peer = peer
-			answers[i].Err = ps.AskPeer(ctx, peer, timeout, "GET", path, nil, &answers[i].Value)
-		})
-	}
-	asking.Wait()
-	return answers
+		a.Err = ps.AskPeer(ctx, peer, timeout, "GET", path, nil, &a.Value)
+		return a
+	})
 }

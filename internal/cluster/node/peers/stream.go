@@ -12,15 +12,28 @@ import (
 	"tandem/client"
 )
 
-// stallTime is how long a transfer may go without a byte before it is given up.
-const stallTime = 30 * time.Second
+// How long a transfer may go without a byte before it is given up.
+const (
+	stallTime       = 30 * time.Second
+	streamStallTime = 2 * time.Minute
+)
 
 // GetFromPeer returns the body of an answer. The transfer has no time limit, as long as data keeps coming.
 func (ps *Peers) GetFromPeer(ctx context.Context, peer client.Node, path string) (io.ReadCloser, error) {
+	return ps.get(ctx, peer, path, stallTime)
+}
+
+// OpenPeerStream is GetFromPeer for a stream whose sender may have to pause for longer.
+func (ps *Peers) OpenPeerStream(ctx context.Context, peer client.Node, path string) (io.ReadCloser, error) {
+	return ps.get(ctx, peer, path, streamStallTime)
+}
+
+func (ps *Peers) get(ctx context.Context, peer client.Node, path string, limit time.Duration) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	httpClient := ps.PeerClient(peer, 0)
 	r := &stallReader{
-		timer: time.AfterFunc(stallTime, func() { cancel(fmt.Errorf("%s has sent nothing for %v", peer.Name, stallTime)) }),
+		timer: time.AfterFunc(limit, func() { cancel(fmt.Errorf("%s has sent nothing for %v", peer.Name, limit)) }),
+		limit: limit,
 		end:   func() { cancel(nil); httpClient.CloseIdleConnections() },
 	}
 	defer r.timer.Stop()
@@ -46,11 +59,12 @@ func (ps *Peers) GetFromPeer(ctx context.Context, peer client.Node, path string)
 type stallReader struct {
 	body  io.ReadCloser
 	timer *time.Timer
+	limit time.Duration
 	end   func()
 }
 
 func (r *stallReader) Read(b []byte) (int, error) {
-	r.timer.Reset(stallTime)
+	r.timer.Reset(r.limit)
 	defer r.timer.Stop()
 	return r.body.Read(b)
 }
@@ -73,40 +87,4 @@ func (s StallWriter) Write(b []byte) (int, error) {
 		return n, err
 	}
 	return n, c.Flush()
-}
-
-// streamStallTime is how long a host waits for more of a stream.
-const streamStallTime = 2 * time.Minute
-
-// OpenPeerStream asks another daemon for a stream of any length.
-func (ps *Peers) OpenPeerStream(ctx context.Context, peer client.Node, path string) (io.ReadCloser, error) {
-	req, err := http.NewRequestWithContext(ctx, "GET", "https://"+peer.Join+PeerPath+path, nil)
-	if err != nil {
-		return nil, err
-	}
-	req.Close = true
-	resp, err := ps.PeerClient(peer, 0).Do(req)
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode == http.StatusOK {
-		return stallGuard{resp.Body, peer.Name}, nil
-	}
-	defer resp.Body.Close()
-	return nil, client.Problem(resp)
-}
-
-// stallGuard is a stream from another host that fails if the host sends nothing for streamStallTime.
-type stallGuard struct {
-	io.ReadCloser
-	host string
-}
-
-func (w stallGuard) Read(b []byte) (int, error) {
-	timer := time.AfterFunc(streamStallTime, func() { w.Close() })
-	n, err := w.ReadCloser.Read(b)
-	if !timer.Stop() {
-		return n, fmt.Errorf("%s has sent nothing for %v", w.host, streamStallTime)
-	}
-	return n, err
 }

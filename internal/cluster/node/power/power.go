@@ -16,10 +16,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/health"
@@ -71,26 +71,19 @@ func timeoutsOf(q client.ShutdownRequest) (guest, moves time.Duration, err error
 
 // shutDownAll shuts some guests down concurrently. ended reports whether a VM is off.
 func (m *Manager) shutDownAll(ctx context.Context, vms []string, timeout time.Duration, ended func(vm string) bool) []client.VMOutcome {
-	list := make([]client.VMOutcome, len(vms))
-	var wg sync.WaitGroup
-	for i, vm := range vms {
-		wg.Go(func() {
-			list[i] = client.VMOutcome{VM: vm, Outcome: client.ShutDown}
-			if m.repeatCommand(ctx, vm, relay.Shutdown, timeout, ended) == nil {
-				return
-			}
-			if ctx.Err() != nil {
-				list[i].Outcome, list[i].Error = client.StillRuns, context.Cause(ctx).Error()
-				return
-			}
-			list[i].Outcome = client.PoweredOff
-			if err := m.repeatCommand(ctx, vm, relay.PowerOff, powerOffTime, ended); err != nil {
-				list[i].Outcome, list[i].Error = client.StillRuns, err.Error()
-			}
-		})
-	}
-	wg.Wait()
-	return list
+	return async.Map(vms, func(vm string) client.VMOutcome {
+		if m.repeatCommand(ctx, vm, relay.Shutdown, timeout, ended) == nil {
+			return client.VMOutcome{VM: vm, Outcome: client.ShutDown}
+		}
+		err := context.Cause(ctx)
+		if err == nil {
+			err = m.repeatCommand(ctx, vm, relay.PowerOff, powerOffTime, ended)
+		}
+		if err != nil {
+			return client.VMOutcome{VM: vm, Outcome: client.StillRuns, Error: err.Error()}
+		}
+		return client.VMOutcome{VM: vm, Outcome: client.PoweredOff}
+	})
 }
 
 // repeatCommand repeats a command until a VM has ended. After the timeout it returns the error of the last try.
@@ -106,10 +99,8 @@ func (m *Manager) repeatCommand(ctx context.Context, vm string, command relay.Co
 				next = now.Add(time.Second)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !async.Sleep(ctx, local.Tick) {
 			return cmp.Or(err, fmt.Errorf("it has not ended within %v", timeout))
-		case <-time.After(local.Tick):
 		}
 	}
 	return nil

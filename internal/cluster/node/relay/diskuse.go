@@ -47,13 +47,8 @@ func (rl *Relay) DiskUseHere(ctx context.Context, name string, query url.Values)
 }
 
 func (rl *Relay) diskAsked(ctx context.Context, name string, query url.Values) (v registry.VM, slot int, err error) {
-	_, s, err := rl.records.Load(ctx)
-	if err != nil {
+	if _, _, v, err = rl.records.LoadVM(ctx, name); err != nil {
 		return v, 0, err
-	}
-	v, exists := s.VM(name)
-	if !exists {
-		return v, 0, api.NotFound("VM", name)
 	}
 	if slot, err = strconv.Atoi(query.Get("slot")); err != nil {
 		return v, 0, api.Refuse("give the disk's number as slot; the first one is 0")

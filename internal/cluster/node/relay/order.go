@@ -111,28 +111,20 @@ func whenIdle(do func() error) error {
 }
 
 // DiskMove returns the progress of a VM's latest move of a disk.
-func (rl *Relay) DiskMove(ctx context.Context, name string) (*client.DiskMove, error) {
-	return rl.diskMoveOf(ctx, name)
-}
-
-func (rl *Relay) diskMoveOf(ctx context.Context, vm string) (*client.DiskMove, error) {
+func (rl *Relay) DiskMove(ctx context.Context, vm string) (*client.DiskMove, error) {
 	p, _, _, err := rl.Find(ctx, vm)
 	if err != nil {
 		return nil, err
 	}
 	if p.here {
-		return rl.diskMoveHere(vm)
+		return rl.DiskMoveHere(ctx, vm)
 	}
 	var m client.DiskMove
 	return &m, rl.peers.AskPeer(ctx, p.Peer, peers.OrderTime, "GET", "vms/"+url.PathEscape(vm)+"/disk-move", nil, &m)
 }
 
 // DiskMoveHere is DiskMove for a primary on this host.
-func (rl *Relay) DiskMoveHere(_ context.Context, name string) (*client.DiskMove, error) {
-	return rl.diskMoveHere(name)
-}
-
-func (rl *Relay) diskMoveHere(vm string) (*client.DiskMove, error) {
+func (rl *Relay) DiskMoveHere(_ context.Context, vm string) (*client.DiskMove, error) {
 	p, err := rl.table.PrimaryHere(vm)
 	if err != nil {
 		return nil, err
@@ -153,7 +145,7 @@ func (rl *Relay) MovingTo(ctx context.Context, s *registry.Snapshot, disk string
 		if !v.Power || !s.Storage[s.Claims[v.Name].Node].VMs[v.Name].HasAll([]string{disk}) {
 			continue
 		}
-		if m, err := rl.diskMoveOf(ctx, v.Name); err == nil && m.To == disk && m.Phase != "" {
+		if m, err := rl.DiskMove(ctx, v.Name); err == nil && m.To == disk && m.Phase != "" {
 			return v.Name
 		}
 	}

@@ -69,13 +69,10 @@ type Place struct {
 // Find looks for the host of a VM's primary.
 func (rl *Relay) Find(ctx context.Context, vm string) (p Place, s *registry.Snapshot, c *etcd.Client, err error) {
 	var in cluster.Instance
+	var v registry.VM
 	for end := time.Now().Add(local.FindTime); ; {
-		if c, s, err = rl.records.Load(ctx); err != nil {
+		if c, s, v, err = rl.records.LoadVM(ctx, vm); err != nil {
 			return p, s, c, err
-		}
-		v, ok := s.VM(vm)
-		if !ok {
-			return p, s, c, api.NotFound("VM", vm)
 		}
 		in = observe.InstanceOf(s, v)
 		failsOver := in.Primary.State == cluster.Dead && in.Count(cluster.Protected) > 0

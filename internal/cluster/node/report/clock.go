@@ -5,11 +5,11 @@ package report
 import (
 	"context"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/async"
 	"tandem/internal/cluster/availability"
 	"tandem/internal/cluster/registry"
 )
@@ -81,20 +81,12 @@ func (rec *Recorder) CompareClocks(ctx context.Context, s *registry.Snapshot) {
 }
 
 // askAll asks some machines at once, and converts each answer as it arrives. It leaves out the machines that do not answer.
-func askAll[A, T any](ctx context.Context, rec *Recorder, machines []client.Node, path string, convert func(A) T) (list []T) {
-	var mu sync.Mutex
-	var asking sync.WaitGroup
-	for _, h := range machines {
-		asking.Go(func() {
-			var answer A
-			if h.Join == "" || rec.Peers.AskPeer(ctx, h, askTime, "GET", path, nil, &answer) != nil {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			list = append(list, convert(answer))
-		})
-	}
-	asking.Wait()
-	return list
+func askAll[A, T any](ctx context.Context, rec *Recorder, machines []client.Node, path string, convert func(A) T) []T {
+	return slices.Concat(async.Map(machines, func(h client.Node) []T {
+		var answer A
+		if h.Join == "" || rec.Peers.AskPeer(ctx, h, askTime, "GET", path, nil, &answer) != nil {
+			return nil
+		}
+		return []T{convert(answer)}
+	})...)
 }

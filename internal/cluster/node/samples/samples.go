@@ -86,8 +86,7 @@ func (s *series) add(node, vm string, st control.Status, now time.Time) {
 		addGuest(&x, st, s.last, d)
 		addCheckpoints(&x, st, s.last, d)
 		x.Memory, x.Answers, x.Protected = s.memory, s.answers, s.protected
-		s.list = append(s.list, x)
-		s.list = s.list[max(0, len(s.list)-keptSamples):]
+		s.list = local.Last(append(s.list, x), keptSamples)
 	}
 	s.last, s.at = st, now
 }
@@ -161,12 +160,9 @@ func (sp *Sampler) Samples(ctx context.Context, vm string, query url.Values) ([]
 	if err != nil {
 		return nil, err
 	}
-	s, err := sp.records.Current(ctx)
+	s, _, err := sp.records.CurrentVM(ctx, vm)
 	if err != nil {
 		return nil, err
-	}
-	if _, ok := s.VM(vm); !ok {
-		return nil, api.NotFound("VM", vm)
 	}
 	clients := map[string]*http.Client{}
 	defer closeAll(clients)
