@@ -18,7 +18,7 @@ const RebootTime = 15 * time.Minute
 // Leaving reports whether the machine is about to go down on purpose, or has done so and is not back yet.
 func (n Node) Leaving() bool { return n.Reboot != nil && n.Reboot.Boot != "" }
 
-// Excused reports whether the machine's absence is still part of a planned reboot.
-func (n Node) Excused(now time.Time) bool {
+// IsRebooting reports whether the machine's absence is still part of a planned reboot.
+func (n Node) IsRebooting(now time.Time) bool {
 	return n.Reboot != nil && now.Sub(n.Reboot.Since) < RebootTime
 }

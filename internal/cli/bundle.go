@@ -199,12 +199,12 @@ func interfaces() []byte {
 	return b.Bytes()
 }
 
-// bundlePatience is how long the daemon may take for an answer.
-const bundlePatience = 10 * time.Second
+// bundleTimeout is how long the daemon may take for an answer.
+const bundleTimeout = 10 * time.Second
 
 // ask adds an answer of the daemon's.
 func (g *bundler) ask(ctx context.Context, name, path string) (text []byte, ok bool) {
-	ctx, stop := context.WithTimeout(ctx, bundlePatience)
+	ctx, stop := context.WithTimeout(ctx, bundleTimeout)
 	defer stop()
 	text, err := client.NewClient(g.doctor.Run).Raw(ctx, path)
 	if err != nil {

@@ -64,7 +64,7 @@ func certificatesCommand() *cobra.Command {
 const rotationTime = 5 * time.Minute
 
 // settled waits until no host that is heard goes by an old CA. A daemon that enters the
-// cluster anew can't say.
+// cluster again can't say.
 func settled(ctx context.Context, c *client.Client) error {
 	for end := time.Now().Add(rotationTime); time.Now().Before(end); {
 		list, err := c.Certificates(ctx)

@@ -185,11 +185,11 @@ func clusterEvacuate() *cobra.Command {
 			}
 			var late error
 			if !leave && (wait > 0 || !c.Flags().Changed("wait")) {
-				patience := stuckTime
+				stuckAfter := stuckTime
 				if forced, _ := a.client().EvacuationGaps(ctx, list[0], true); !force && len(forced) > 0 { // no host is free for those VMs
-					patience = 2 * noteTime
+					stuckAfter = 2 * noteTime
 				}
-				if late = awaitEvacuation(ctx, c.ErrOrStderr(), a.client(), list[0], patience, wait); ctx.Err() != nil {
+				if late = awaitEvacuation(ctx, c.ErrOrStderr(), a.client(), list[0], stuckAfter, wait); ctx.Err() != nil {
 					return fmt.Errorf("interrupted, but the evacuation continues: 'tandem cluster restore %s' cancels it", list[0])
 				}
 			}

@@ -16,15 +16,15 @@ import (
 // addressTime is how long a routed address may take to follow its VM.
 const addressTime = 2 * time.Minute
 
-// awaitEvacuation waits until all has left a host that can leave it. It gives up after patience without progress, and after most unless that is 0.
-func awaitEvacuation(ctx context.Context, stderr io.Writer, daemon *client.Client, host string, patience, most time.Duration) error {
+// awaitEvacuation waits until all has left a host that can leave it. It gives up after stuckAfter without progress, and in any case after most, unless that is 0.
+func awaitEvacuation(ctx context.Context, stderr io.Writer, daemon *client.Client, host string, stuckAfter, most time.Duration) error {
 	if most > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, most)
 		defer cancel()
 	}
 	e := evacuation{daemon: daemon, host: host, tried: attempts{}, lines: taskLines{w: stderr}}
-	if err := (order{goal: "the evacuation of " + host, patience: cmp.Or(most, patience), look: e.look}).await(ctx, stderr); err != nil {
+	if err := (order{goal: "the evacuation of " + host, stuckAfter: cmp.Or(most, stuckAfter), look: e.look}).await(ctx, stderr); err != nil {
 		return err
 	}
 	if e.cancelled {

@@ -37,7 +37,7 @@ func ftSwitch(use, short string, on bool, goal string, isDone func(client.VMInfo
 			why := client.Joined(v.Status, v.Detail) + "."
 			return orderState{done: !v.Power || v.Off() || isDone(v), underWay: on && tried.advances(v), why: why}, err
 		}
-		return order{goal: list[0] + goal, patience: stuckTime, look: look}.await(ctx, c.ErrOrStderr())
+		return order{goal: list[0] + goal, stuckAfter: stuckTime, look: look}.await(ctx, c.ErrOrStderr())
 	})
 	c.Flags().BoolVar(&leave, "no-wait", false, noWaitHelp)
 	return c

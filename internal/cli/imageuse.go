@@ -42,8 +42,8 @@ func holdDisk(disk string) (release func() error, err error) {
 	return func() error { return nil }, nil // damaged: it may go
 }
 
-// daemonPatience is how long the daemon may take to say which VMs there are.
-const daemonPatience = 10 * time.Second
+// daemonTimeout is how long the daemon may take to say which VMs there are.
+const daemonTimeout = 10 * time.Second
 
 // neededBy refuses an image from which VMs of this host's cluster boot. Where no daemon
 // runs, or it is not this user's, there are none to ask for.
@@ -56,7 +56,7 @@ func neededBy(ctx context.Context, arg string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, daemonPatience)
+	ctx, cancel := context.WithTimeout(ctx, daemonTimeout)
 	defer cancel()
 	daemon := client.NewClient(defaultRun())
 	if info, err := daemon.Info(ctx); err != nil || info.Cluster == "" {

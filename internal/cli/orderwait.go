@@ -24,9 +24,9 @@ const (
 
 // order is what a command waits for.
 type order struct {
-	goal     string        // completes "waiting for"
-	patience time.Duration // how long nobody may work on it
-	look     func(context.Context) (orderState, error)
+	goal       string        // completes "waiting for"
+	stuckAfter time.Duration // how long nobody may work on it
+	look       func(context.Context) (orderState, error)
 }
 
 type orderState struct {
@@ -52,7 +52,7 @@ func (o order) await(ctx context.Context, w io.Writer) error {
 			answered, why = time.Now(), s.why
 		}
 		switch stuck := time.Since(progress); {
-		case ctx.Err() != nil || stuck > o.patience || time.Since(answered) > restartPatience:
+		case ctx.Err() != nil || stuck > o.stuckAfter || time.Since(answered) > restartTimeout:
 			return fmt.Errorf("stopped waiting for %s: %s The order is stored, and is carried out as soon as possible; --no-wait does not wait for that", o.goal, why)
 		case stuck > noteTime && !told:
 			told = true

@@ -47,9 +47,9 @@ func awaitAllRunning(ctx context.Context, w io.Writer, daemon *client.Client, vm
 	slices.SortStableFunc(vms, func(a, b client.VMInfo) int { return cmp.Compare(a.Spec.StartOrder, b.Spec.StartOrder) })
 	for _, v := range vms {
 		isLater := v.Spec.StartOrder > vms[0].Spec.StartOrder
-		o := order{goal: v.Name + " to start", patience: stuckTime, look: func(ctx context.Context) (orderState, error) { return lookAtStart(ctx, daemon, v, isLater) }}
+		o := order{goal: v.Name + " to start", stuckAfter: stuckTime, look: func(ctx context.Context) (orderState, error) { return lookAtStart(ctx, daemon, v, isLater) }}
 		if isLater {
-			o.patience += power.GroupTime
+			o.stuckAfter += power.GroupTime
 		}
 		starting, cancel := context.WithTimeout(ctx, startTime)
 		err := o.await(starting, w)

@@ -31,9 +31,9 @@ const screenTargets = "Only a VM that boots through firmware (--firmware uefi or
 
 // screenTarget is the VM whose screen a command shows.
 type screenTarget struct {
-	name     string
-	dial     viewer.Dial
-	patience time.Duration // how long a lost primary's successor is waited for
+	name    string
+	dial    viewer.Dial
+	timeout time.Duration // how long a lost primary's successor is waited for
 }
 
 // screenUser makes a command that uses the screen of the VM that its arguments name.
@@ -139,7 +139,7 @@ func screenCommand() *cobra.Command {
 		}
 		conn.Close()
 		fmt.Fprintf(c.OutOrStdout(), "The screen of %s is served at %s. Press Ctrl-C to stop.\nConnect a VNC client, for example: vncviewer %s\n", t.name, ln.Addr(), clientAddress(ln.Addr()))
-		s := vnc.Server{Name: t.name + " (tandem)", Password: password, Dial: t.dial.Patient(t.patience), Report: func(client net.Addr, err error) {
+		s := vnc.Server{Name: t.name + " (tandem)", Password: password, Dial: t.dial.Patient(t.timeout), Report: func(client net.Addr, err error) {
 			fmt.Fprintf(c.ErrOrStderr(), "tandem: the VNC client %s was disconnected: %v\n", client, err)
 		}}
 		return s.Serve(c.Context(), ln)

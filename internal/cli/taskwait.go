@@ -115,7 +115,7 @@ func (w *waiter) join(ctx context.Context, vm string, kind client.TaskKind) erro
 	return err
 }
 
-// vm returns a VM as the task has left it, with the same patience.
+// vm returns a VM as the task has left it, and waits as long for a daemon that restarts.
 func (w *waiter) vm(ctx context.Context, name string) (v client.VMInfo, err error) {
 	_, err = w.look(ctx, func(ctx context.Context) (_ client.Task, err error) {
 		v, err = w.daemon.VM(ctx, name)
@@ -124,8 +124,8 @@ func (w *waiter) vm(ctx context.Context, name string) (v client.VMInfo, err erro
 	return v, err
 }
 
-// restartPatience is how long a command waits for a daemon that restarts, or that cannot reach etcd.
-const restartPatience = 5 * time.Minute
+// restartTimeout is how long a command waits for a daemon that restarts, or that cannot reach etcd.
+const restartTimeout = 5 * time.Minute
 
 // look calls view until the daemon answers.
 func (w *waiter) look(ctx context.Context, view taskView) (client.Task, error) {
@@ -133,7 +133,7 @@ func (w *waiter) look(ctx context.Context, view taskView) (client.Task, error) {
 		switch t, err := view(ctx); {
 		case err == nil || client.Missing(err) || ctx.Err() != nil:
 			return t, err
-		case time.Since(began) > restartPatience:
+		case time.Since(began) > restartTimeout:
 			return t, fmt.Errorf("%w; tandem task list then shows what became of the task", err)
 		case !told && time.Since(began) > time.Second:
 			told = true

@@ -128,7 +128,7 @@ func judgeForwarding(bridge, chain string) (fs findings) {
 
 // forwardRules returns the FORWARD chain as iptables lists it, or "" if it can't be read.
 func forwardRules(ctx context.Context) string {
-	ctx, stop := context.WithTimeout(ctx, doctorPatience)
+	ctx, stop := context.WithTimeout(ctx, doctorTimeout)
 	defer stop()
 	out, _ := exec.CommandContext(ctx, "iptables", "-S", "FORWARD").Output()
 	return string(out)

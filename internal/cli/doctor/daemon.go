@@ -41,7 +41,7 @@ var errStopped = errors.New("not running, although this host is in a cluster")
 
 func (d *Doctor) askDaemon(ctx context.Context) (c cluster) {
 	if c.running, c.silence = d.findDaemon(); c.running {
-		ctx, stop := context.WithTimeout(ctx, doctorPatience)
+		ctx, stop := context.WithTimeout(ctx, doctorTimeout)
 		defer stop()
 		daemon := client.NewClient(d.Run)
 		var noHosts, noVMs error

@@ -38,7 +38,7 @@ func (d *Doctor) distances(ctx context.Context) (grade, found, remedy string) {
 	if d.cluster.unknown != nil {
 		return d.cluster.unchecked("the other machines").merge()
 	}
-	ctx, stop := context.WithTimeout(ctx, doctorPatience)
+	ctx, stop := context.WithTimeout(ctx, doctorTimeout)
 	defer stop()
 	hosts := slices.Clone(d.cluster.hosts)
 	onWitness := slices.ContainsFunc(hosts, func(h client.NodeInfo) bool { return h.Self && h.Witness })

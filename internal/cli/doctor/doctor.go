@@ -244,8 +244,8 @@ func (d *Doctor) folders(context.Context) (grade, found, remedy string) {
 	return fs.merge()
 }
 
-// doctorPatience is how long a daemon or a mirror may take to answer.
-const doctorPatience = 5 * time.Second
+// doctorTimeout is how long a daemon or a mirror may take to answer.
+const doctorTimeout = 5 * time.Second
 
 func (d *Doctor) certificates(context.Context) (grade, found, remedy string) {
 	var fs findings
@@ -322,7 +322,7 @@ func (d *Doctor) archive(ctx context.Context) (grade, found, remedy string) {
 	if d.Offline {
 		return gradeSkipped, "not checked (--offline)", ""
 	}
-	ctx, stop := context.WithTimeout(ctx, doctorPatience)
+	ctx, stop := context.WithTimeout(ctx, doctorTimeout)
 	defer stop()
 	uri, err := debian.Reach(ctx, d.Mirror, "trixie")
 	if err != nil {

@@ -90,7 +90,7 @@ func observeRouted(ctx context.Context, network route.Network, host string, v cl
 		f.troubles = appendNew(f.troubles, err.Error())
 	}
 	if !f.off && !f.own {
-		f.probe = route.Ask(ctx, ip, 0, doctorPatience/2)
+		f.probe = route.Ask(ctx, ip, 0, doctorTimeout/2)
 	}
 	return f
 }
@@ -191,7 +191,7 @@ func passedBy(rules string) string {
 
 // firewallRules returns what nftables and iptables list, as far as they are installed.
 func firewallRules(ctx context.Context) string {
-	ctx, stop := context.WithTimeout(ctx, doctorPatience)
+	ctx, stop := context.WithTimeout(ctx, doctorTimeout)
 	defer stop()
 	nft, _ := exec.CommandContext(ctx, "nft", "list", "ruleset").Output()
 	iptables, _ := exec.CommandContext(ctx, "iptables", "-S").Output()

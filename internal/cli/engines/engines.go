@@ -48,7 +48,7 @@ var Guest = stage.Recipe{Name: "bench-engines", Arch: image.AMD64, Packages: []s
 const (
 	vmName    = "bench"
 	firstPort = 7001
-	patience  = 10 * time.Minute
+	timeout   = 10 * time.Minute
 )
 
 // Run measures the host, and then each engine.
@@ -127,7 +127,7 @@ func boot(ctx context.Context, s *stage.Stage, ports []int) (primary *stage.Copy
 	if primary, err = s.Primary(vmName); err != nil {
 		return nil, nil, err
 	}
-	err = child.Until(ctx, patience, "the VM starts", func() bool { _, err := primary.Status(); return err == nil || primary.Ended() })
+	err = child.Until(ctx, timeout, "the VM starts", func() bool { _, err := primary.Status(); return err == nil || primary.Ended() })
 	if err != nil || primary.Ended() {
 		return nil, nil, cmp.Or(err, errors.New("the VM has not started"))
 	}
@@ -151,7 +151,7 @@ func protect(ctx context.Context, s *stage.Stage, primary *stage.Copy) error {
 	if err != nil {
 		return err
 	}
-	err = child.Until(ctx, patience, "the VM is protected", func() bool { return primary.Protected() || backup.Ended() })
+	err = child.Until(ctx, timeout, "the VM is protected", func() bool { return primary.Protected() || backup.Ended() })
 	if backup.Ended() {
 		return errors.New("the backup has ended")
 	}

@@ -15,7 +15,7 @@ import (
 	"tandem/internal/base/child"
 )
 
-// Shell is a root's shell in a guest, over one TCP connection that is never made anew.
+// Shell is a root's shell in a guest, over one TCP connection that is never made again.
 type Shell struct{ c *ssh.Client }
 
 // Shell connects to a guest when its ssh server answers.

@@ -3,12 +3,12 @@
 // Package availability is the record of when each VM has served its clients. It reads no clock and touches nothing.
 //
 //	a server's own tests, the status ─► Sighting ─► Track ─┐
-//	another server's ─────────────────► Sighting ─► Track ─┴─ Paint ─► a Day in etcd ─► Record ─► client.Report
+//	another server's ─────────────────► Sighting ─► Track ─┴─ Merge ─► a Day in etcd ─► Record ─► client.Report
 //
 // No server sees everything, and any of them may lose its power or its network. So each one keeps its own account, and
-// paints that onto the cluster's record whenever it can. Where two accounts differ, the stronger evidence wins. Painting
+// merges that into the cluster's record whenever it can. Where two accounts differ, the stronger evidence wins. Merging
 // gives the same result in any order and any number of times, so the servers need not agree on who writes, or when.
-// Time that nobody has painted is unobserved.
+// Time that no account covers is unobserved.
 //
 // # Why does every server keep its own account of outages?
 //
@@ -62,7 +62,7 @@ type Span struct {
 	Weight    Weight              `json:"weight,omitempty"`
 	Protected bool                `json:"protected,omitempty"`
 	Cause     client.Cause        `json:"cause,omitempty"`
-	// Sum stands for several spans that did not fit into the record. Such a span has no state, and is never painted over.
+	// Sum stands for several spans that did not fit into the record. Such a span has no state, and is never replaced.
 	Sum Sum `json:"sum,omitzero"`
 }
 
@@ -156,15 +156,15 @@ func (t Timeline) then(s Span) Timeline {
 	return t
 }
 
-// Paint adds spans wherever the timeline has a hole, or weaker evidence.
-func (t Timeline) Paint(spans ...Span) Timeline {
+// Merge adds spans wherever the timeline has a hole, or weaker evidence.
+func (t Timeline) Merge(spans ...Span) Timeline {
 	for _, s := range spans {
-		t = t.paint(s)
+		t = t.merge(s)
 	}
 	return t
 }
 
-func (t Timeline) paint(s Span) Timeline {
+func (t Timeline) merge(s Span) Timeline {
 	next, done := make(Timeline, 0, len(t)+2), s.From
 	for _, old := range t {
 		next = next.then(s.within(done, old.From))

@@ -23,8 +23,8 @@ func span(from, to Millis, state client.ServiceState, w Weight) Span {
 	return Span{From: start + from*Second, To: start + to*Second, State: state, Weight: w}
 }
 
-// Painting gives each moment its strongest evidence, in any order and any number of times.
-func TestPaintingInAnyOrder(t *testing.T) {
+// Merging gives each moment its strongest evidence, in any order and any number of times.
+func TestMergingInAnyOrder(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		spans := make([]Span, 12)
@@ -33,9 +33,9 @@ func TestPaintingInAnyOrder(t *testing.T) {
 			spans[i] = span(from, from+Millis(random.IntN(20)), []client.ServiceState{client.StateServed, client.StateDown, client.StateOff}[random.IntN(3)], Weight(random.IntN(3)))
 			spans[i].Protected = spans[i].State == client.StateServed && random.IntN(2) == 0
 		}
-		first := Timeline{}.Paint(spans...)
+		first := Timeline{}.Merge(spans...)
 		random.Shuffle(len(spans), func(i, j int) { spans[i], spans[j] = spans[j], spans[i] })
-		if second := (Timeline{}).Paint(spans...).Paint(spans[:5]...); !slices.Equal(first, second) {
+		if second := (Timeline{}).Merge(spans...).Merge(spans[:5]...); !slices.Equal(first, second) {
 			t.Fatalf("seed %d: %v differs from %v", seed, first, second)
 		}
 		for at := start; at < start+80*Second; at += Second {
@@ -83,7 +83,7 @@ func TestReport(t *testing.T) {
 	const hour = 3600
 	crash, boot := span(30*hour, 30*hour+10, client.StateDown, Seen), span(30*hour+10, 30*hour+60, client.StateDown, Inferred)
 	crash.Cause, boot.Cause = "guest-crashed", "guest-starting"
-	all := Account{Spans: Timeline{}.Paint(crash, boot, span(12*hour, 30*hour, client.StateServed, Seen), span(30*hour+60, 40*hour, client.StateServed, Seen), span(41*hour, 45*hour, client.StateOff, Seen)),
+	all := Account{Spans: Timeline{}.Merge(crash, boot, span(12*hour, 30*hour, client.StateServed, Seen), span(30*hour+60, 40*hour, client.StateServed, Seen), span(41*hour, 45*hour, client.StateOff, Seen)),
 		Pauses: []Pause{{start + 13*hour*Second, client.PauseFailover, "b", 2, 340, false}, {start + 14*hour*Second, client.PauseFailover, "a", 3, 17 * Second, false},
 			{start + 15*hour*Second, client.PauseMove, "b", 4, 12, false}}}
 	from := time.Date(2027, 1, 1, 0, 0, 0, 0, time.FixedZone("", 2*hour))
@@ -125,7 +125,7 @@ db paused, and kept its connections:
 	}
 }
 
-// Days from a file are refused, or are safe to paint and to report.
+// Days from a file are refused, or are safe to merge and to report.
 func FuzzDays(f *testing.F) {
 	valid, _ := json.Marshal(Account{Spans: Timeline{span(0, 9, client.StateServed, Seen)}, Pauses: []Pause{{At: start + 5, Length: 2000}}}.Days())
 	f.Add(valid)

@@ -38,7 +38,7 @@ type Pause struct {
 
 // With adds what another account knows.
 func (a Account) With(other Account) Account {
-	a.Spans, a.Pauses, a.Unlisted = a.Spans.Paint(other.Spans...), slices.Clone(a.Pauses), max(a.Unlisted, other.Unlisted)
+	a.Spans, a.Pauses, a.Unlisted = a.Spans.Merge(other.Spans...), slices.Clone(a.Pauses), max(a.Unlisted, other.Unlisted)
 	for _, p := range other.Pauses {
 		if at := slices.IndexFunc(a.Pauses, func(q Pause) bool { return q.Epoch == p.Epoch && q.Kind == p.Kind }); at < 0 {
 			a.Pauses = append(a.Pauses, p)

@@ -32,7 +32,7 @@ func RecordOf(first Day, days []Day, unstored ...Account) Record {
 	observed := r.Spans
 	for _, p := range r.Pauses {
 		if p.Length >= shortestOutage {
-			r.Spans = r.Spans.Paint(Span{From: p.At - p.Length, To: p.At, State: client.StateDown, Weight: Certain, Cause: client.Cause(p.Kind)})
+			r.Spans = r.Spans.Merge(Span{From: p.At - p.Length, To: p.At, State: client.StateDown, Weight: Certain, Cause: client.Cause(p.Kind)})
 		}
 	}
 	for _, t := range []Timeline{observed, first.Spans} {

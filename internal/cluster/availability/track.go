@@ -68,7 +68,7 @@ func (t *Track) Note(s Sighting, now Millis) (changed bool) {
 	return newState || t.Gap != before.Gap || rebooted
 }
 
-// explainGap paints the gap once it is clear what has happened in it. If the VM has simply kept running, the gap stays unobserved.
+// explainGap fills the gap once it is clear what has happened in it. If the VM has simply kept running, the gap stays unobserved.
 func (t *Track) explainGap(s Sighting, rebooted bool, now Millis) {
 	gap := t.Gap
 	seenServing := s.State == client.StateServed && s.Weight != Inferred
@@ -78,9 +78,9 @@ func (t *Track) explainGap(s Sighting, rebooted bool, now Millis) {
 		if s.Told+Second > gap.From && (rebooted || s.State != client.StateOff) { // it was started meanwhile
 			gap.To = min(gap.To, s.Told)
 		}
-		t.Spans = t.Spans.Paint(gap)
+		t.Spans = t.Spans.Merge(gap)
 	case rebooted || s.Gone:
-		t.Spans = t.Spans.Paint(Span{From: gap.From, To: now, State: client.StateDown, Cause: client.CauseCopiesLost})
+		t.Spans = t.Spans.Merge(Span{From: gap.From, To: now, State: client.StateDown, Cause: client.CauseCopiesLost})
 		t.DownSince = min(cmp.Or(t.DownSince, gap.From), gap.From)
 	case now-gap.To < explainTime && s.State != client.StateOff && !seenServing:
 		return
@@ -119,11 +119,11 @@ func (t *Track) lapse(s Sighting, from, now Millis) {
 	}
 	t.extend(Span{From: from, To: now, State: s.State, Weight: s.Weight, Cause: s.Cause})
 	if s.Weight == Certain {
-		t.Spans = t.Spans.Paint(Span{From: max(t.DownSince, now-explainTime, s.Told), To: now, State: client.StateDown, Weight: Certain, Cause: s.Cause})
+		t.Spans = t.Spans.Merge(Span{From: max(t.DownSince, now-explainTime, s.Told), To: now, State: client.StateDown, Weight: Certain, Cause: s.Cause})
 	}
 	if s.State == client.StateOff && t.Stopping != 0 {
 		if now-t.Stopping < shutdownTime {
-			t.Spans = t.Spans.Paint(Span{From: t.Stopping, To: now, State: client.StateOff, Weight: Seen})
+			t.Spans = t.Spans.Merge(Span{From: t.Stopping, To: now, State: client.StateOff, Weight: Seen})
 		}
 		t.Stopping = 0
 	}
@@ -162,7 +162,7 @@ func (t *Track) Settled() (a Account, until Millis) {
 	return a, until
 }
 
-// Forget removes what Settled has returned. Spans that were painted into that time meanwhile stay.
+// Forget removes what Settled has returned. Spans that were merged into that time meanwhile stay.
 func (t *Track) Forget(stored Account, until Millis) {
 	rest := Account{Unlisted: max(0, t.Unlisted-stored.Unlisted)}
 	for _, s := range t.Spans {

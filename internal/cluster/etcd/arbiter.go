@@ -54,7 +54,7 @@ type Arbiter struct {
 	path, vm string // of the Config, which a node rewrites as members come and go
 	id       string
 	ties     TieDir
-	patience time.Duration        // with one question to all members
+	timeout  time.Duration        // of one question to all members
 	known    atomic.Pointer[held] // what was read or claimed last, for the claim that follows
 	notes    sync.WaitGroup       // that are being written to our disk, and claims that are under way
 
@@ -74,7 +74,7 @@ func OpenArbiter(path, vm string) (*Arbiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Arbiter{Via: Real{}, path: path, vm: vm, id: cfg.Cluster, ties: cfg.Ties, patience: claimPatience, members: map[string]*Client{}}, nil
+	return &Arbiter{Via: Real{}, path: path, vm: vm, id: cfg.Cluster, ties: cfg.Ties, timeout: claimTimeout, members: map[string]*Client{}}, nil
 }
 
 // ID tells clusters apart: both sides of a pair must see the same.
@@ -160,9 +160,9 @@ type verdict struct {
 }
 
 const (
-	// claimPatience is longer than an election: members without a leader keep a
+	// claimTimeout is longer than an election: members without a leader keep a
 	// question, and answer it when there is one again.
-	claimPatience = 5 * time.Second
+	claimTimeout = 5 * time.Second
 	// askAgain is when a question is put once more beside those that are not answered:
 	// one that was passed on to a leader that then died is lost.
 	askAgain = 300 * time.Millisecond
@@ -187,14 +187,14 @@ func (a *Arbiter) askUntil(ctx context.Context, question func(context.Context, *
 	if err := a.connect(); err != nil {
 		return verdict{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.patience)
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	failed := map[string]error{}
 	defer a.drop(failed)
 	var asked sync.WaitGroup
 	defer asked.Wait()
 	defer cancel()
-	answers := make(chan answer, len(a.members)*(2+int(a.patience/askAgain)))
+	answers := make(chan answer, len(a.members)*(2+int(a.timeout/askAgain)))
 	open := 0
 	round := func() {
 		for at, c := range a.members {

@@ -93,12 +93,12 @@ type vmDay struct {
 	availability.Day
 }
 
-// paintTries is how often a write is attempted. Conflicts are common, because all servers see the same changes and store them at the same time.
-const paintTries = 4
+// mergeTries is how often a write is attempted. Conflicts are common, because all servers see the same changes and store them at the same time.
+const mergeTries = 4
 
-// PaintDays adds days to the records of outages of some VMs, with as few writes as it can. It returns ErrChanged if other hosts
+// MergeDays adds days to the records of outages of some VMs, with as few writes as it can. It returns ErrChanged if other hosts
 // keep writing one of those days, or if a VM is gone. It may be repeated.
-func (c *Client) PaintDays(ctx context.Context, byVM map[string][]availability.Day) error {
+func (c *Client) MergeDays(ctx context.Context, byVM map[string][]availability.Day) error {
 	var all []vmDay
 	for _, vm := range slices.Sorted(maps.Keys(byVM)) {
 		for _, d := range byVM[vm] {
@@ -107,8 +107,8 @@ func (c *Client) PaintDays(ctx context.Context, byVM map[string][]availability.D
 	}
 	for days := range slices.Chunk(all, daysPerRequest) {
 		err := ErrChanged
-		for try := 0; try < paintTries && errors.Is(err, ErrChanged); try++ {
-			err = c.paintDays(ctx, days)
+		for try := 0; try < mergeTries && errors.Is(err, ErrChanged); try++ {
+			err = c.mergeDays(ctx, days)
 		}
 		if err != nil {
 			return err
@@ -117,7 +117,7 @@ func (c *Client) PaintDays(ctx context.Context, byVM map[string][]availability.D
 	return nil
 }
 
-func (c *Client) paintDays(ctx context.Context, days []vmDay) error {
+func (c *Client) mergeDays(ctx context.Context, days []vmDay) error {
 	var gets, puts []clientv3.Op
 	for _, d := range days {
 		gets = append(gets, clientv3.OpGet(dayKey(d.vm, d.Begins)))

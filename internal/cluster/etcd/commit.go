@@ -15,7 +15,7 @@ import (
 
 // get reads some ranges at one revision.
 func (c *Client) get(ctx context.Context, gets ...clientv3.Op) (ranges [][]*mvccpb.KeyValue, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := c.transact(ctx, nil, gets, nil)
 	if err != nil {
@@ -42,7 +42,7 @@ func (c *Client) writeIf(ctx context.Context, when clientv3.Cmp, ops ...clientv3
 
 // writeIfAll returns ErrChanged if a condition is false.
 func (c *Client) writeIfAll(ctx context.Context, when []clientv3.Cmp, ops ...clientv3.Op) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := c.transact(ctx, append([]clientv3.Cmp{c.ours()}, when...), ops, nil)
 	if err == nil && !resp.Succeeded {

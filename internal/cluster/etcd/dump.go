@@ -47,7 +47,7 @@ func (s *Server) Read(prefix string) (kvs []*mvccpb.KeyValue, revision int64) {
 	case resp := <-answer:
 		return resp.GetKvs(), resp.GetHeader().GetRevision()
 	case <-s.e.Server.StoppingNotify():
-	case <-time.After(patience): // its drive hangs
+	case <-time.After(requestTimeout): // its drive hangs
 	}
 	return nil, 0
 }

@@ -87,9 +87,9 @@ const (
 	identityKey = root + "cluster"
 
 	dialTimeout = 2 * time.Second
-	// patience bounds one request. It is longer than an election takes when the
+	// requestTimeout bounds one request. It is longer than an election takes when the
 	// leader's host dies, which a request that is sent again then meets.
-	patience = 2 * time.Second
+	requestTimeout = 2 * time.Second
 	// reconnectMax is the longest pause before a member that was lost is tried again.
 	reconnectMax = time.Second
 )
@@ -209,7 +209,7 @@ func loadTLS(cfg Config) (*tls.Config, error) {
 // Found makes this etcd the home of a new cluster; a cluster that is there is kept
 // and refused.
 func (c *Client) Found(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*patience)
+	ctx, cancel := context.WithTimeout(ctx, 5*requestTimeout)
 	defer cancel()
 	id := registry.Identity{ID: c.cfg.Cluster, Generation: 1, Made: time.Now().UTC()}
 	resp, err := c.c.Txn(ctx).If(absent(identityKey)).Then(clientv3.OpPut(identityKey, encode(id))).Else(clientv3.OpGet(identityKey)).Commit()
@@ -234,7 +234,7 @@ func (c *Client) Confirm(ctx context.Context) error { return c.BeginGeneration(c
 // BeginGeneration is Confirm for a generation that must be higher than some other. decided is the time of the operator's
 // decision, and is zero if the daemon acts by itself.
 func (c *Client) BeginGeneration(ctx context.Context, above uint64, decided time.Time) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	got, err := c.c.Get(ctx, identityKey)
 	if err != nil {
@@ -329,7 +329,7 @@ func (c *Client) transact(ctx context.Context, when []clientv3.Cmp, then, otherw
 		return c.c.Txn(ctx).If(when...).Then(then...).Else(otherwise...).Commit()
 	}
 	var resp *clientv3.TxnResponse
-	for end := time.Now().Add(electionPatience); ; {
+	for end := time.Now().Add(electionWait); ; {
 		if writes {
 			resp, err = c.write(ctx, commit)
 			break
@@ -339,7 +339,7 @@ func (c *Client) transact(ctx context.Context, when []clientv3.Cmp, then, otherw
 		if !elects || time.Now().After(end) {
 			break
 		}
-		async.Sleep(ctx, electionPatience/30)
+		async.Sleep(ctx, electionWait/30)
 	}
 	if err != nil {
 		return nil, failed(err)
@@ -357,9 +357,9 @@ func (c *Client) transact(ctx context.Context, when []clientv3.Cmp, then, otherw
 	return resp, err
 }
 
-// electionPatience is how long a read is asked for again while etcd elects a leader. A
+// electionWait is how long a read is asked for again while etcd elects a leader. A
 // write that was answered so may have happened, which its caller must find out.
-const electionPatience = 3 * time.Second
+const electionWait = 3 * time.Second
 
 func onlyReads(ops []clientv3.Op) bool {
 	return !slices.ContainsFunc(ops, func(op clientv3.Op) bool { return !op.IsGet() })

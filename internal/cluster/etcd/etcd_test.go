@@ -205,7 +205,7 @@ func TestClaimNode(t *testing.T) {
 	}
 	a := p.arbiter(t, "n2", "vm")
 	p.srv.Close()
-	a.patience = 500 * time.Millisecond
+	a.timeout = 500 * time.Millisecond
 	if won, _, err := a.Claim(2, "y", 0); won || err == nil {
 		t.Errorf("without etcd: won %v, %v", won, err)
 	}
@@ -299,7 +299,7 @@ func testMembersLost(t *testing.T, via Provider) {
 	}
 	hears(2)
 	members[1].srv.Close()
-	a.patience = 500 * time.Millisecond
+	a.timeout = 500 * time.Millisecond
 	if won, _, err := a.Claim(3, "x", 0); won || err == nil || !strings.Contains(err.Error(), list[1]) {
 		t.Errorf("without a majority: won %v, %v", won, err)
 	}

@@ -29,7 +29,7 @@ func dropEvents(vm string) clientv3.Op {
 // AddEvent appends an event. The same one given again is not entered twice, so a
 // doubtful answer is asked again.
 func (c *Client) AddEvent(ctx context.Context, vm string, e client.Event) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	prefix := eventsKey(vm)
 	key := fmt.Sprintf("%s%020d-%s-%s", prefix, e.Time.UnixNano(), e.Node, e.Kind)

@@ -70,10 +70,10 @@ func (h *Heartbeat) Renew(ctx context.Context) error {
 		return nil
 	}
 	// Any other member would pass the request on to the leader, with a TLS handshake each time.
-	if leader := h.c.leader.Load(); leader != nil && leader.renew(ctx, lease, patience/4) == nil {
+	if leader := h.c.leader.Load(); leader != nil && leader.renew(ctx, lease, requestTimeout/4) == nil {
 		return nil
 	}
-	switch err := h.c.renew(ctx, lease, patience); {
+	switch err := h.c.renew(ctx, lease, requestTimeout); {
 	case errors.Is(err, rpctypes.ErrLeaseNotFound):
 		h.note(lease, 0, 0)
 	case err != nil:
@@ -91,7 +91,7 @@ func (c *Client) renew(ctx context.Context, lease clientv3.LeaseID, limit time.D
 
 // Save writes the record, under a new lease if there is none.
 func (h *Heartbeat) Save(ctx context.Context, a registry.Alive) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	lease := h.currentLease()
 	if lease == 0 {

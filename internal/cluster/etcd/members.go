@@ -31,7 +31,7 @@ type Member struct {
 
 // Members lists etcd's members.
 func (c *Client) Members(ctx context.Context) (list []Member, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := c.c.MemberList(ctx)
 	if err != nil {
@@ -44,7 +44,7 @@ func (c *Client) Members(ctx context.Context) (list []Member, err error) {
 }
 
 // AddMember makes room for a member that has no vote yet, and returns the Roster for its first
-// start. One of that address makes way: it was never started, or its host begins anew.
+// start. One of that address makes way: it was never started, or its host begins again.
 func (c *Client) AddMember(ctx context.Context, name, peer string) (members string, err error) {
 	list, err := c.Members(ctx)
 	if err != nil {
@@ -112,7 +112,7 @@ func (c *Client) addLearner(ctx context.Context, peer string) error {
 
 // TryPromote gives a member a vote if it has caught up.
 func (c *Client) TryPromote(ctx context.Context, id uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := c.c.MemberPromote(ctx, id)
 	return err
@@ -120,7 +120,7 @@ func (c *Client) TryPromote(ctx context.Context, id uint64) error {
 
 // RemoveMember takes a member out for good.
 func (c *Client) RemoveMember(ctx context.Context, id uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if _, err := c.c.MemberRemove(ctx, id); err != nil && !errors.Is(err, rpctypes.ErrMemberNotFound) {
 		return fmt.Errorf("etcd: remove member %x: %w", id, err)

@@ -57,7 +57,7 @@ func (c *Client) ChangeLeader(ctx context.Context, voters []Member) error {
 	if len(voters) < 2 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for i, m := range voters {
 		member := h.members[m.ID].client

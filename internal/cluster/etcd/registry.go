@@ -41,7 +41,7 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 
 // read returns the cluster's identity and the records under some prefixes, by key.
 func (c *Client) read(ctx context.Context, prefixes []string) (_ map[string]*mvccpb.KeyValue, revision int64, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var gets []clientv3.Op
 	for _, p := range prefixes {
@@ -95,7 +95,7 @@ func (c *Client) swap(ctx context.Context, s *registry.Snapshot, key string, v a
 
 // replace is swapIf without the Rules. The fields of the record that this release does not know stay as they are.
 func (c *Client) replace(ctx context.Context, s *registry.Snapshot, also []clientv3.Cmp, key string, v any, more ...clientv3.Op) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if holder, ok := v.(registry.SecretHolder); ok {
 		sealed, err := registry.ChangeSecrets(holder, s.Trust.Seal)
@@ -205,7 +205,7 @@ func (c *Client) ForgetVM(ctx context.Context, s *registry.Snapshot, name string
 
 // Secrets reads a VM's certificates.
 func (c *Client) Secrets(ctx context.Context, vm string) (s registry.Secrets, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(root + "secrets/" + vm)}, nil)
 	if err != nil {
@@ -221,7 +221,7 @@ func (c *Client) Secrets(ctx context.Context, vm string) (s registry.Secrets, er
 // RenewSecrets replaces a VM's certificates that were made in an earlier round, and returns
 // those that are there then.
 func (c *Client) RenewSecrets(ctx context.Context, vm string, next registry.Secrets) (registry.Secrets, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	key := root + "secrets/" + vm
 	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(key)}, nil)
@@ -246,7 +246,7 @@ func (c *Client) RenewSecrets(ctx context.Context, vm string, next registry.Secr
 // SaveState changes what was done about a VM, if its claim is still that of the
 // snapshot: only the owner of the epoch acts.
 func (c *Client) SaveState(ctx context.Context, s *registry.Snapshot, vm string, st registry.State) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	key := root + "states/" + vm
 	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), unchanged(key, s.Mods[key]), unchanged(claimKey(vm), s.Mods[claimKey(vm)])},
@@ -264,7 +264,7 @@ func (c *Client) SaveState(ctx context.Context, s *registry.Snapshot, vm string,
 
 // SaveCopy writes what a node sees of its own process; nobody else writes it.
 func (c *Client) SaveCopy(ctx context.Context, vm, node string, copy registry.Copy) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours()}, []clientv3.Op{clientv3.OpPut(root+"copies/"+vm+"/"+node, encode(copy))}, nil)
 	if err == nil && !resp.Succeeded {
@@ -294,7 +294,7 @@ func (c *Client) BeginAfter(ctx context.Context, s *registry.Snapshot, vm string
 
 // TakeEpoch claims an epoch for nobody, so that no copy of an older one can go on.
 func (c *Client) TakeEpoch(ctx context.Context, vm string, epoch uint64, token string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	won, cur, err := c.tryClaim(ctx, vm, registry.Claim{Epoch: epoch, Owner: token, Node: c.cfg.Node}, held{})
 	switch {
@@ -308,7 +308,7 @@ func (c *Client) TakeEpoch(ctx context.Context, vm string, epoch uint64, token s
 
 // PutToken lets hosts that know the secret of a hash join, for some time.
 func (c *Client) PutToken(ctx context.Context, hash string, life time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	lease, err := c.c.Grant(ctx, int64(life/time.Second))
 	if err != nil {
@@ -322,7 +322,7 @@ const tokensKey = root + "tokens/"
 
 // DropTokens lets nobody join who knows a secret of before.
 func (c *Client) DropTokens(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := c.transact(ctx, []clientv3.Cmp{c.ours()}, []clientv3.Op{clientv3.OpDelete(tokensKey, clientv3.WithPrefix())}, nil)
 	return err
@@ -330,7 +330,7 @@ func (c *Client) DropTokens(ctx context.Context) error {
 
 // HasToken reports whether a secret of that hash lets a host join.
 func (c *Client) HasToken(ctx context.Context, hash string) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(tokensKey + hash)}, nil)
 	if err != nil {
@@ -341,7 +341,7 @@ func (c *Client) HasToken(ctx context.Context, hash string) (bool, error) {
 
 // PutAPIToken keeps a token, for as long as it is good.
 func (c *Client) PutAPIToken(ctx context.Context, t client.APIToken) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var opts []clientv3.OpOption
 	if !t.Expires.IsZero() {
@@ -371,7 +371,7 @@ var ErrRevoked = errors.New("the token was revoked")
 
 // DropAPIToken revokes a token, and reports whether there was one.
 func (c *Client) DropAPIToken(ctx context.Context, id string) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	key := root + "api-tokens/" + id
 	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), clientv3.Compare(clientv3.ModRevision(key), ">", 0)},

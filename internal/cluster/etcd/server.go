@@ -230,7 +230,7 @@ func (s *Server) Leads() bool { return s.e.Server.Leader() == s.e.Server.MemberI
 
 // HandOver makes another voter the leader in place of this one.
 func (s *Server) HandOver(ctx context.Context, id uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return s.e.Server.MoveLeader(ctx, s.ID(), id)
 }

@@ -25,7 +25,7 @@ var ErrFull = errors.New("etcd is out of space: it answers reads, but refuses wr
 // Probe tests whether a claim could be written. Like a claim, it passes the quota check and enters the log of all members.
 // Its condition is false, so it does not touch their databases, where a write costs many pages.
 func (c *Client) Probe(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	began := time.Now()
 	_, err := c.transact(ctx, []clientv3.Cmp{c.ours(), absent(identityKey)}, []clientv3.Op{clientv3.OpPut(root+"probe", c.cfg.Node)}, nil)
@@ -101,7 +101,7 @@ func (c *Client) defragment(ctx context.Context, m Member) error {
 }
 
 func (c *Client) answersAt(ctx context.Context, endpoint string) bool {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := c.c.Status(ctx, endpoint)
 	return err == nil

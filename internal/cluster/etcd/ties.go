@@ -89,7 +89,7 @@ const (
 
 // decide waits for the first verdict on a claim, from etcd or from this host's daemon.
 func (a *Arbiter) decide(want registry.Claim, known held) (verdict, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), a.patience)
+	ctx, cancel := context.WithTimeout(context.Background(), a.timeout)
 	defer cancel()
 	answered := make(chan answer, 1)
 	a.notes.Go(func() {

@@ -93,7 +93,7 @@ const (
 
 // ReserveName keeps a name for the host that joins with the address peer, so that no second host gets a certificate for that name.
 func (c *Client) ReserveName(ctx context.Context, name, peer string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	holder, revision, err := c.value(ctx, joiningKey+name)
 	if err != nil {

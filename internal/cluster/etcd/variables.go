@@ -32,7 +32,7 @@ func (c *Client) Variables(ctx context.Context, vm string) (client.Variables, er
 // SaveVariables replaces a VM's UEFI variables, and does nothing if a newer epoch has been claimed. The
 // transaction compares what was read, so a delayed one cannot overwrite a later save.
 func (c *Client) SaveVariables(ctx context.Context, vm string, epoch uint64, v client.Variables) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for {
 		claim, err := c.claim(ctx, vm)

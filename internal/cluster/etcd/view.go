@@ -102,7 +102,7 @@ func (c *Client) confirmIfStale(ctx context.Context) error {
 			return err
 		}
 	}
-	if watched && v.covers(needed, 2*patience) { // a shared read may have begun before the caller's last write
+	if watched && v.covers(needed, 2*requestTimeout) { // a shared read may have begun before the caller's last write
 		return nil
 	}
 	return c.confirm(ctx)

@@ -15,7 +15,7 @@ import (
 // OutageItem describes a component that has failed.
 func (p Plans) OutageItem(c client.Component, since time.Time) notify.Item {
 	item := notify.ItemOf(notify.Outage, c.Subject(), c.String(), since)
-	item.Excuse, item.Repeats = p.ofComponent(c), c.Kind == client.KindService // DownItem says the same of a service
+	item.Suppression, item.Repeats = p.ofComponent(c), c.Kind == client.KindService // DownItem says the same of a service
 	if c.Kind == client.KindAddress {
 		item.Title = "two machines use the " + c.Subject()
 	}
@@ -25,7 +25,7 @@ func (p Plans) OutageItem(c client.Component, since time.Time) notify.Item {
 // PastOutageItem describes an outage of which only the record is left.
 func (p Plans) PastOutageItem(o registry.ComponentOutage) notify.Item {
 	item := notify.ItemOf(notify.Outage, o.Subject, o.Subject+" was down", o.From)
-	item.Excuse, item.Repeats = p.machines[o.Subject], client.KindOf(o.Subject) == client.KindService
+	item.Suppression, item.Repeats = p.machines[o.Subject], client.KindOf(o.Subject) == client.KindService
 	return item
 }
 
@@ -42,14 +42,14 @@ func (p Plans) DownItem(i *registry.VMInfo) notify.Item {
 	for _, c := range item.About {
 		item.Time = older(item.Time, c.Since)
 	}
-	item.Excuse = p.ofDown(i)
+	item.Suppression = p.ofDown(i)
 	return item
 }
 
 // WaitingItem describes a VM on a host without etcd. That host knows only that its own copy waits for a claim.
 func (p Plans) WaitingItem(i *registry.VMInfo) notify.Item {
 	item := p.vmItem(notify.Down, i, i.Name+" is down unless another host runs it", reportedAs(notify.Down, i.Conditions))
-	item.Title, item.Excuse = i.Name+" may be down", p.ofDown(i)
+	item.Title, item.Suppression = i.Name+" may be down", p.ofDown(i)
 	return item
 }
 
@@ -59,10 +59,10 @@ func (p Plans) UnprotectedItem(i *registry.VMInfo) notify.Item {
 	item := p.vmItem(notify.Unprotected, i, i.Name+" is "+i.Status, about)
 	lacksFailover := i.FailoverWorks.Verdict == client.No
 	if IsDown(i) && (isNotRunning(i) || !lacksFailover) {
-		item.Repeats, item.Excuse = true, p.ofDown(i)
+		item.Repeats, item.Suppression = true, p.ofDown(i)
 		return item
 	}
-	item.Excuse = p.ofUnprotected(i)
+	item.Suppression = p.ofUnprotected(i)
 	switch status := condition.StatusOf(about); {
 	case IsDown(i):
 		item.Title = i.Name + " cannot fail over"

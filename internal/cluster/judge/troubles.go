@@ -140,7 +140,7 @@ func (p Plans) vmItems(i *registry.VMInfo, l *notify.Ledger, guarded bool) (list
 	}
 
 	for _, c := range reportedAs(notify.Unknown, i.Conditions.Unmuted()) {
-		if !slices.Contains(covered, c) && p.ofDown(i) == notify.NoExcuse {
+		if !slices.Contains(covered, c) && p.ofDown(i) == notify.NotSuppressed {
 			list = append(list, p.unknownItem(i, c))
 		}
 	}

@@ -40,7 +40,7 @@ func TestReportOfManyVMs(t *testing.T) {
 				days[name] = availability.Account{Spans: availability.Timeline{served}}.Days()
 			}
 		}
-		d.must(d.other.PaintDays(d.Context(), days))
+		d.must(d.other.MergeDays(d.Context(), days))
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		before := d.server.Requests.Load()

@@ -38,7 +38,7 @@ func TestOutageIsReportedEverywhere(t *testing.T) {
 		time.Sleep(time.Second)
 		now := availability.MillisOf(time.Now())
 		served := availability.Account{Spans: availability.Timeline{{From: now - availability.Second, To: now, State: client.StateServed}}}
-		d.must(d.other.PaintDays(d.Context(), map[string][]availability.Day{"db": served.Days()}))
+		d.must(d.other.MergeDays(d.Context(), map[string][]availability.Day{"db": served.Days()}))
 		time.Sleep(2 * time.Minute)
 		s := d.load()
 		v := s.VMs[0]
@@ -79,7 +79,7 @@ func TestRecordOfOutagesIsKept(t *testing.T) {
 		d.create("db", false)
 		years := availability.Account{Spans: availability.Timeline{{From: today - (availability.KeptDays+9)*availability.OneDay, To: today, State: client.StateServed}},
 			Pauses: []availability.Pause{{At: today - 9, Kind: client.PauseFailover, Host: "b", Length: 340}}}
-		d.must(d.other.PaintDays(ctx, map[string][]availability.Day{"db": years.Days()}))
+		d.must(d.other.MergeDays(ctx, map[string][]availability.Day{"db": years.Days()}))
 		time.Sleep(time.Minute)
 		if first := d.firstDay("db"); first.Begins != today-(availability.KeptDays-1)*availability.OneDay {
 			t.Errorf("the record begins %d days ago", (today-first.Begins)/availability.OneDay)
@@ -119,7 +119,7 @@ func TestAccountsAreStoredAtOnce(t *testing.T) {
 			for server := range uint64(2) {
 				account := availability.Account{Pauses: []availability.Pause{{At: now, Epoch: 2*round + server}}}
 				servers.Go(func() error {
-					return d.other.PaintDays(d.Context(), map[string][]availability.Day{"db": account.Days()})
+					return d.other.MergeDays(d.Context(), map[string][]availability.Day{"db": account.Days()})
 				})
 			}
 			d.must(servers.Wait())

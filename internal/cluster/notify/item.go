@@ -75,9 +75,9 @@ type Item struct {
 	Withdrawn string `json:"withdrawn,omitempty"`
 
 	// Repeats says that another item reports the same. This item exists only for programs that look for its kind.
-	Repeats     bool   `json:"repeats,omitempty"`
-	Excuse      Excuse `json:"-"`
-	unconfirmed bool   // see Unconfirmed
+	Repeats     bool        `json:"repeats,omitempty"`
+	Suppression Suppression `json:"-"`
+	unconfirmed bool        // see Unconfirmed
 }
 
 // Unconfirmed marks reported troubles of which it is not known whether they last. They stay open, but no message repeats them.
@@ -95,18 +95,18 @@ func lasts(troubles []Item, i Item) (Item, bool) {
 	return current, found && !current.unconfirmed
 }
 
-// Excuse says why a trouble is not reported yet. It does not affect a trouble that has been reported.
-type Excuse int
+// Suppression says why a trouble is not reported yet. It does not affect a trouble that has been reported.
+type Suppression int
 
-// The excuses, from the weakest.
+// The suppressions, from the weakest.
 const (
-	NoExcuse  Excuse = iota
-	Lingering        // as Expected if the trouble has had an excuse before, and otherwise none
-	Expected         // it follows from what an operator did, and may last for plannedTime
-	Announced        // it is planned, and the plan has its own time limit
+	NotSuppressed Suppression = iota
+	Lingering                 // as Expected if the trouble was suppressed before, and otherwise none
+	Expected                  // it follows from what an operator did, and may last for plannedTime
+	Announced                 // it is planned, and the plan has its own time limit
 )
 
-func (e Excuse) planned() bool { return e >= Expected }
+func (e Suppression) planned() bool { return e >= Expected }
 
 func (i Item) key() string { return string(i.Kind) + " " + i.Subject + string(i.Doubt) + i.Condition }
 

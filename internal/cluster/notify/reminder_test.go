@@ -26,7 +26,7 @@ func TestReminders(t *testing.T) {
 		"a problem lasts":      {func(s *site) { s.pass(2*hour+60, hostDown); s.pass(2 * hour) }, []string{down, again, again, over}},
 		"it ends in time":      {func(s *site) { s.pass(hour, hostDown); s.pass(2 * hour) }, []string{down, over}},
 		"it is muted":          {func(s *site) { s.pass(hour, hostDown); s.pass(2*hour, muted) }, []string{down, "it was muted"}},
-		"it was never told":    {func(s *site) { s.pass(2*hour, excused(hostDown, Announced)) }, nil},
+		"it was never told":    {func(s *site) { s.pass(2*hour, suppressed(hostDown, Announced)) }, nil},
 		"a doubt lasts":        {func(s *site) { s.pass(hour+60, doubt) }, []string{"db is in doubt", "reminder: db is in doubt"}},
 		"nobody has asked":     {func(s *site) { s.Targets[0].RemindSeconds = 0; s.pass(2*hour, hostDown) }, []string{down}},
 		"another message came": {func(s *site) { s.pass(hour, hostDown); s.pass(hour, hostDown, bareDB) }, []string{down, "db is not protected"}},

@@ -32,7 +32,7 @@ type lapse struct {
 	Item
 	length  time.Duration
 	ended   time.Time
-	planned bool // it was excused, so it does not count at all
+	planned bool // it was suppressed, so it does not count at all
 	exempt  bool // it was reported, or only repeats another item, so it only prolongs an instability
 }
 
@@ -59,7 +59,7 @@ func (s *lapses) follow(l *Ledger, troubles []Item, now time.Time) {
 		if !known || i.Kind == Outage && !i.Time.Equal(p.Time) {
 			p = lapse{Item: i}
 		}
-		p.planned = p.planned || i.Excuse.planned()
+		p.planned = p.planned || i.Suppression.planned()
 		p.exempt = p.exempt || i.Repeats || has(l.Open, i)
 		ongoing[i.key()] = p
 	}
@@ -80,7 +80,7 @@ func (w *Writer) Recall(l *Ledger, i Item, end, now time.Time) {
 	recent := s.past != nil && i.Time.After(s.began) && now.Sub(end).Abs() < calmTime/2
 	counted := slices.ContainsFunc(s.past[i.key()], same) || same(s.ongoing[i.key()])
 	if recent && !counted {
-		s.add(l, lapse{Item: i, length: end.Sub(i.Time), ended: now, planned: i.Excuse.planned(), exempt: i.Repeats || has(l.Open, i)})
+		s.add(l, lapse{Item: i, length: end.Sub(i.Time), ended: now, planned: i.Suppression.planned(), exempt: i.Repeats || has(l.Open, i)})
 	}
 }
 

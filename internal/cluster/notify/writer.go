@@ -14,7 +14,7 @@ import (
 type Writer struct {
 	Host    string
 	seen    map[string]time.Time // since when each difference from the ledger has lasted, by its change and the item's key
-	planned map[string]time.Time // when each trouble that still lasts was first excused
+	planned map[string]time.Time // when each trouble that still lasts was first suppressed
 	open    []Item               // of the ledger, at the last step
 	lapses  lapses
 }
@@ -60,7 +60,7 @@ func (w *Writer) Step(l *Ledger, items []Item, now time.Time) {
 	for _, u := range l.Unstable {
 		troubles = append(troubles, u.Item)
 	}
-	fresh := slices.Concat(l.News, slices.DeleteFunc(w.unexcused(troubles, now), l.isReported), unknown)
+	fresh := slices.Concat(l.News, slices.DeleteFunc(w.unsuppressed(troubles, now), l.isReported), unknown)
 	ended := slices.DeleteFunc(slices.Clone(l.Open), func(i Item) bool { return has(troubles, i) })
 	for at := range ended {
 		why, _ := find(withdrawn, ended[at])
@@ -104,19 +104,19 @@ func merge(list []Item, i Item) []Item {
 	return list
 }
 
-// unexcused leaves out the troubles that are part of something planned.
-func (w *Writer) unexcused(troubles []Item, now time.Time) (list []Item) {
+// unsuppressed leaves out the troubles that are part of something planned.
+func (w *Writer) unsuppressed(troubles []Item, now time.Time) (list []Item) {
 	planned := map[string]time.Time{}
 	for _, i := range troubles {
 		since, was := w.planned[i.key()]
-		if !was && i.Excuse.planned() {
+		if !was && i.Suppression.planned() {
 			since, was = now, true
 		}
 		if was {
 			planned[i.key()] = since
 		}
-		stillExpected := i.Excuse != NoExcuse && was && now.Sub(since) < plannedTime
-		if i.Excuse != Announced && !stillExpected {
+		stillExpected := i.Suppression != NotSuppressed && was && now.Sub(since) < plannedTime
+		if i.Suppression != Announced && !stillExpected {
 			list = append(list, i)
 		}
 	}

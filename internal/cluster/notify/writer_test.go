@@ -10,8 +10,8 @@ import (
 	"tandem/client"
 )
 
-func excused(i Item, e Excuse) Item {
-	i.Excuse = e
+func suppressed(i Item, e Suppression) Item {
+	i.Suppression = e
 	return i
 }
 
@@ -44,7 +44,7 @@ func TestShortTroublesAddUp(t *testing.T) {
 		"four very short ones":   {func(s *site) { s.flap(4, 1, 30, hostDown) }, nil},
 		"two":                    {func(s *site) { s.flap(2, 11, 5, hostDown) }, nil},
 		"once an hour":           {func(s *site) { s.flap(10, 11, 3600, hostDown) }, nil},
-		"quick, planned reboots": {func(s *site) { s.flap(6, 11, 30, excused(hostDown, Announced)) }, nil},
+		"quick, planned reboots": {func(s *site) { s.flap(6, 11, 30, suppressed(hostDown, Announced)) }, nil},
 		"a backup that keeps being dropped": {func(s *site) { s.flap(3, 6, 60, bareDB) },
 			[]string{"db keeps losing its protection", "all clear: db is stable again"}},
 		"a host whose daemon has restarted agrees": {func(s *site) {
@@ -74,26 +74,26 @@ func TestShortTroublesAddUp(t *testing.T) {
 	}
 }
 
-// An excuse keeps a trouble quiet for a limited time, and hides nothing else.
-func TestExcuses(t *testing.T) {
+// An suppression keeps a trouble quiet for a limited time, and hides nothing else.
+func TestSuppressions(t *testing.T) {
 	told := []string{"db is not protected", "all clear: db no longer lacks protection"}
 	for name, c := range map[string]struct {
 		play func(*site)
 		want []string
 	}{
 		"a planned reboot": {func(s *site) {
-			s.pass(600, excused(hostDown, Announced), excused(bareDB, Announced))
+			s.pass(600, suppressed(hostDown, Announced), suppressed(bareDB, Announced))
 			s.pass(5, hostDown, bareDB)
-			s.pass(120, excused(bareDB, Lingering))
+			s.pass(120, suppressed(bareDB, Lingering))
 		}, nil},
-		"an evacuation that is forgotten": {func(s *site) { s.pass(1000, excused(bareDB, Expected)) }, told},
-		"no plan before":                  {func(s *site) { s.pass(20, excused(bareDB, Lingering)) }, told},
+		"an evacuation that is forgotten": {func(s *site) { s.pass(1000, suppressed(bareDB, Expected)) }, told},
+		"no plan before":                  {func(s *site) { s.pass(20, suppressed(bareDB, Lingering)) }, told},
 		"a trouble that was told stays open": {func(s *site) {
 			s.pass(20, bareDB)
-			s.pass(600, excused(bareDB, Announced))
+			s.pass(600, suppressed(bareDB, Announced))
 			s.expect(t, "during the reboot", told[0])
 		}, told},
-		"another trouble meanwhile": {func(s *site) { s.pass(60, excused(hostDown, Announced), bareDB) }, told},
+		"another trouble meanwhile": {func(s *site) { s.pass(60, suppressed(hostDown, Announced), bareDB) }, told},
 	} {
 		s := newSite()
 		c.play(s)

@@ -22,7 +22,7 @@ func (*fake) report(r *http.Request) (any, error) {
 		return availability.MillisOf(from) + (day-1)*availability.OneDay + seconds*availability.Second
 	}
 	record := availability.RecordOf(availability.Day{}, nil, availability.Account{
-		Spans: availability.Timeline{}.Paint(availability.Span{From: at(1, 0), To: at(31, 0), State: client.StateServed, Protected: true},
+		Spans: availability.Timeline{}.Merge(availability.Span{From: at(1, 0), To: at(31, 0), State: client.StateServed, Protected: true},
 			availability.Span{From: at(4, 3600), To: at(4, 4800), State: client.StateDown, Weight: availability.Seen, Cause: client.CauseCopiesLost},
 			availability.Span{From: at(9, 50000), To: at(9, 50042), State: client.StateDown, Weight: availability.Seen, Cause: "check-failing"},
 			availability.Span{From: at(18, 0), To: at(20, 0), State: client.StateOff, Weight: availability.Seen}),

@@ -54,7 +54,7 @@
 //     in time in which it ran, or after its end of the channel broke, by which stamps
 //     come. Lease < Timeout: it has not claimed yet. A write that must wait still,
 //     until the backup has read what it changes (§4.2), is held to the same lease as
-//     it leaves (MayEmit). That the peer's host still answers (Breath) renews no lease,
+//     it leaves (MayEmit). That the peer's host still answers (HostAlive) renews no lease,
 //     and makes a side wait longer than Timeout, never less.
 //  5. Otherwise an output leaves only when the primary has won e.
 //  6. A backup that knows the process of its primary to be dead need not wait:

@@ -117,14 +117,14 @@ func (s *side) Heard(now Time) {
 	}
 }
 
-// Breath reports that the peer says nothing, while its host acknowledges what is sent to
+// HostAlive reports that the peer says nothing, while its host acknowledges what is sent to
 // it and its process has not ended: it may be starved of CPU, or stopped for a moment.
 // That is no life, but a reason for patience. Outputs don't leave for it: the lease
 // needs an echo.
-func (s *side) Breath(now Time) {
+func (s *side) HostAlive(now Time) {
 	if s.paired() {
 		s.life.run(now, s.cfg.MaxGap)
-		s.life.breathless = 0
+		s.life.hostSilence = 0
 	}
 }
 
@@ -223,7 +223,7 @@ func (s *side) verdict(timeout Time) string {
 		return "" // whoever connects the two has a timeout of its own
 	case !s.up && d.unreachable:
 		return "its process is gone"
-	case d.silence >= timeout && d.breathless >= timeout:
+	case d.silence >= timeout && d.hostSilence >= timeout:
 		return fmt.Sprintf("silent for %d ms", d.silence/Millisecond)
 	case d.silence >= s.hung(timeout):
 		return fmt.Sprintf("hung: its host answers, but the process has been silent for %d ms", d.silence/Millisecond)
@@ -243,7 +243,7 @@ func (s *side) hung(timeout Time) Time { return max(timeout, min(hungTimes*timeo
 // said now.
 func (s *side) doom(timeout Time) Time {
 	d := &s.life
-	left := max(timeout-d.silence, min(timeout-d.breathless, s.hung(timeout)-d.silence))
+	left := max(timeout-d.silence, min(timeout-d.hostSilence, s.hung(timeout)-d.silence))
 	if d.broken {
 		left = min(left, timeout-d.down)
 	}
@@ -271,7 +271,7 @@ type detector struct {
 	gaps        gaps
 	last        Time // of the calls to run
 	silence     Time // since the last sign of life
-	breathless  Time // since the last sign of its host, which a sign of life is too
+	hostSilence Time // since the last sign of its host, which a sign of life is too
 	broken      bool // the channel is
 	down        Time // for so long
 	unreachable bool // "port unreachable" came after the last sign of life
@@ -282,7 +282,7 @@ func (d *detector) run(now, most Time) {
 	gap := min(max(now-d.last, 0), most)
 	d.last = max(d.last, now)
 	d.silence += gap
-	d.breathless += gap
+	d.hostSilence += gap
 	if d.broken {
 		d.down += gap
 	}
@@ -291,5 +291,5 @@ func (d *detector) run(now, most Time) {
 func (d *detector) heard(now, most Time) {
 	d.run(now, most)
 	d.gaps.heard(now)
-	d.silence, d.breathless, d.unreachable = 0, 0, false
+	d.silence, d.hostSilence, d.unreachable = 0, 0, false
 }

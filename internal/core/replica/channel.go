@@ -146,7 +146,7 @@ func (r *Replica) arrived(l *line, ev world.ChannelEvent) (cloned bool) {
 // detector is the end of a line in the protocol, which is told of signs of life and death.
 type detector interface {
 	Heartbeat(ft.Time, ft.Heartbeat)
-	Breath(ft.Time)
+	HostAlive(ft.Time)
 	Unreachable(ft.Time)
 }
 
@@ -156,8 +156,8 @@ func (r *Replica) sense(d detector, l *line, ev world.ChannelEvent) {
 		if h, err := ft.DecodeHeartbeat(ev.Data, l.key); err == nil { // anybody can send one
 			d.Heartbeat(r.now, h)
 		}
-	case world.Breath:
-		d.Breath(r.now)
+	case world.HostAlive:
+		d.HostAlive(r.now)
 	case world.Unreachable:
 		d.Unreachable(r.now)
 	}

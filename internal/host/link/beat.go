@@ -24,7 +24,7 @@ type beat struct {
 	used, closed  atomic.Bool
 	refused       bool // a write has said so; of the caller
 	buf           [maxDatagram]byte
-	pulse         pulse
+	repeater      repeater
 }
 
 const maxDatagram = 2048 // bytes; more is cut off
@@ -146,7 +146,7 @@ func (b *beat) close() {
 	if b.closed.Swap(true) {
 		return
 	}
-	b.pulse.stop()
+	b.repeater.stop()
 	unix.Close(b.fd)
 	b.link.mu.Lock()
 	defer b.link.mu.Unlock()

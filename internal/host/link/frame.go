@@ -15,7 +15,7 @@ const (
 	// firstRead bounds what a length alone makes us allocate: a packet's buffer
 	// grows as its bytes arrive.
 	firstRead = 1 << 20
-	// noPacket in place of a length: there is none, see breath.go.
+	// noPacket in place of a length: there is none, see liveness.go.
 	noPacket = 1<<32 - 1
 )
 

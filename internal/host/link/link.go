@@ -13,7 +13,7 @@
 //
 // Who may be a peer: whoever holds a certificate of the VM's CA, and a key for it.
 // Each VM has a CA of its own, which issues certificates for its replicas only, so
-// the names in them decide nothing: a replica made anew on another host needs no
+// the names in them decide nothing: a replica made again on another host needs no
 // new name. The ALPN protocol keeps a certificate that is used elsewhere too from
 // being led here.
 //
@@ -138,11 +138,11 @@ type Link struct {
 
 // times of the caller's.
 type times struct {
-	looked    time.Duration // at the connection
-	felt      time.Duration // for heartbeats
-	datagrams int           // since then
-	heard     time.Duration // anything of the peer
-	breathed  time.Duration // when its kernel was last asked
+	looked     time.Duration // at the connection
+	felt       time.Duration // for heartbeats
+	datagrams  int           // since then
+	heard      time.Duration // anything of the peer
+	livenessAt time.Duration // when its kernel was last asked
 }
 
 // news is what Recv has to be told: a new connection, an error that forbids one, or a further link.
@@ -294,8 +294,8 @@ func (l *Link) Recv() (ev world.ChannelEvent, ok bool) {
 			l.goes(c.end)
 			return world.ChannelEvent{Kind: world.Disconnected, Err: c.explainEnd(err)}, true
 		}
-		if c.breathes(now) {
-			return world.ChannelEvent{Kind: world.Breath}, true
+		if c.hostIsAlive(now) {
+			return world.ChannelEvent{Kind: world.HostAlive}, true
 		}
 	}
 	if ev, ok = l.feel(now); ok {

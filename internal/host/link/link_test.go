@@ -145,7 +145,7 @@ func pair(t testing.TB, addr string) (listener, dialer *end) {
 // Recv leaves out what a quiet moment brings.
 func (e *end) Recv() (world.ChannelEvent, bool) {
 	for {
-		if ev, ok := e.Link.Recv(); !ok || ev.Kind != world.Breath {
+		if ev, ok := e.Link.Recv(); !ok || ev.Kind != world.HostAlive {
 			return ev, ok
 		}
 	}
@@ -153,16 +153,16 @@ func (e *end) Recv() (world.ChannelEvent, bool) {
 
 // While a peer says nothing its kernel is heard, again and again, from either side; and
 // what is sent for that is no packet.
-func TestBreath(t *testing.T) {
+func TestLivenessProbe(t *testing.T) {
 	listener, dialer := pair(t, "127.0.0.1:0")
 	for _, e := range []*end{listener, dialer} {
 		for late := time.Now().Add(patience); ; e.wait() {
 			ev, ok := e.Link.Recv()
-			if ok && ev.Kind == world.Breath {
+			if ok && ev.Kind == world.HostAlive {
 				break
 			}
 			if ok || time.Now().After(late) {
-				t.Fatalf("no breath is heard, but event %d, %v", ev.Kind, ev.Err)
+				t.Fatalf("the host is not heard, but event %d, %v", ev.Kind, ev.Err)
 			}
 		}
 	}

@@ -24,7 +24,7 @@ type Owner struct {
 func (d *Disk) Owner() Owner { return d.owner }
 
 // Free says that the VM to which a store keeps a disk, as it was seen, is gone for good: the
-// next one gets it, and its epochs begin anew. It is refused while anybody uses the disk.
+// next one gets it, and its epochs begin again. It is refused while anybody uses the disk.
 func Free(ctx context.Context, url string, from wire.User) error {
 	return free(ctx, url, from, wire.OptFree, "stop the server, remove the export's .epoch file and start the server again")
 }

@@ -50,8 +50,8 @@ const (
 	flightBatch      = 64 << 10
 	maxFlightMessage = flightBatch + replay.MaxEntry
 
-	flightBeat     = world.Time(2 * time.Second) // between two messages at most
-	flightPatience = time.Minute                 // for the client to read
+	flightBeat    = world.Time(2 * time.Second) // between two messages at most
+	flightTimeout = time.Minute                 // for the client to read
 	// flightSilence is how long the client waits for a message. A primary drops a silent follower sooner.
 	flightSilence = 15 * time.Second
 	// crashHash is how long the report of a crash waits for a hash of the crashed machine.
@@ -251,7 +251,7 @@ func (s *flightSender) flush() {
 
 func (s *flightSender) send(kind byte, body []byte) {
 	if s.err == nil {
-		s.err = s.client.SetWriteDeadline(time.Now().Add(flightPatience))
+		s.err = s.client.SetWriteDeadline(time.Now().Add(flightTimeout))
 	}
 	if s.err == nil {
 		message := binary.LittleEndian.AppendUint32(append(make([]byte, 0, flightHeader+len(body)), kind), uint32(len(body)))

@@ -26,7 +26,7 @@ const lookTime = 5 * time.Second
 
 var exportName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
 
-// check finds what no waiting mends.
+// check finds what no waiting fixes.
 func check(exports []Export) error {
 	for i, e := range exports {
 		if !exportName.MatchString(e.Name) {

@@ -182,7 +182,7 @@ func (x *export) openOwner(dir string) error {
 	return nil
 }
 
-// free has an export that belonged to a VM belong to nobody, and its epochs begin anew.
+// free has an export that belonged to a VM belong to nobody, and its epochs begin again.
 func (x *export) free(from wire.User) error {
 	err := x.tryFree(from)
 	if in := (*occupied)(nil); errors.As(err, &in) && in.leaves() {

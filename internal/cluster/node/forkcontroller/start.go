@@ -43,7 +43,7 @@ func (ct *Controller) BeforeStart(ctx context.Context, set *local.Settings, firs
 	case f != nil:
 		ct.Local.Log.Warn("continuing as etcd's only voter", "off", f.Off)
 		if f.Unfilled {
-			return member.Anew, nil
+			return member.WithoutLog, nil
 		}
 		return member.Alone, nil
 	case errors.Is(err, member.ErrOtherCluster):

@@ -24,7 +24,7 @@ type Guide interface {
 	BeforeStart(ctx context.Context, set *local.Settings, first bool) (Start, error)
 	// AfterStart gets the outcome of an attempt. If it fails, the member is stopped.
 	AfterStart(ctx context.Context, set *local.Settings, how Start, err error) error
-	// IsOrdered reports whether the next start is to be Alone or Anew. That start must not wait for other machines.
+	// IsOrdered reports whether the next start is to be Alone or WithoutLog. That start must not wait for other machines.
 	IsOrdered() bool
 }
 
@@ -33,9 +33,9 @@ type Start uint8
 
 // The ways to start.
 const (
-	Together Start = iota // with the other members
-	Alone                 // as the only voter, with its log
-	Anew                  // as the only voter, without a log
+	Together   Start = iota // with the other members
+	Alone                   // as the only voter, with its log
+	WithoutLog              // as the only voter, without a log
 )
 
 // unguided is the Guide of a host that is founding or joining a cluster.
@@ -110,7 +110,7 @@ func (mb *Member) serve(ctx context.Context, set *local.Settings, how Start, gui
 	switch how {
 	case Together:
 		cfg.Election = time.Duration(mb.election.Load())
-	case Anew: // the new token gives the member a new ID
+	case WithoutLog: // the new token gives the member a new ID
 		cfg.Members, cfg.Joins, cfg.Cluster = set.Name+"="+set.PeerURL(), false, set.Cluster+rand.Text()
 	}
 	return mb.local.System.Etcd().Serve(ctx, cfg)

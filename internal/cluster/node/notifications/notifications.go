@@ -214,7 +214,7 @@ func (sd *sender) troublesAlone(info client.Info, why error, now time.Time) []no
 	if a := info.Advice; a != nil && len(a.Down) > 0 && len(sd.reporter.VMsHere()) == 0 { // otherwise the VMs' own items say it
 		quorum.Text += ". Nobody is known to serve " + strings.Join(a.Down, ", ") + ". " + a.String()
 	}
-	quorum.Excuse = plans.OfQuorum(components)
+	quorum.Suppression = plans.OfQuorum(components)
 	troubles := []notify.Item{quorum}
 	for _, c := range components {
 		if c.State == client.Down && c.Kind != client.KindEtcd {
@@ -230,12 +230,12 @@ func (sd *sender) troublesAlone(info client.Info, why error, now time.Time) []no
 			troubles = append(troubles, plans.WaitingItem(&i))
 		}
 		item := plans.UnprotectedItem(&i)
-		item.Excuse = quorum.Excuse
+		item.Suppression = quorum.Suppression
 		troubles = append(troubles, item)
 	}
 	if sd.own.Planned {
 		for at := range troubles {
-			troubles[at].Excuse = max(troubles[at].Excuse, notify.Expected)
+			troubles[at].Suppression = max(troubles[at].Suppression, notify.Expected)
 		}
 	}
 	return troubles

@@ -184,7 +184,7 @@ func (m *Manager) EndReboot(ctx context.Context, c *etcd.Client, s *registry.Sna
 	switch {
 	case me.Reboot == nil:
 		return nil
-	case !me.Excused(now), !me.Leaving() && m.health.IsWhole():
+	case !me.IsRebooting(now), !me.Leaving() && m.health.IsWhole():
 		me.Reboot = nil
 	case me.Leaving() && me.Reboot.Boot != m.local.Boot:
 		me.Reboot = &client.Reboot{Since: me.Reboot.Since}

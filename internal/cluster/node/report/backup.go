@@ -71,7 +71,7 @@ func unpack(part []byte) (days []availability.Day, _ error) {
 	return days, availability.CheckDays(days)
 }
 
-// Restore paints a part of a cluster backup onto a VM's record. Doing that twice changes nothing.
+// Restore merges a part of a cluster backup into a VM's record. Doing that twice changes nothing.
 func (rec *Recorder) Restore(ctx context.Context, vm string, q client.OutagesRequest) (any, error) {
 	c, _, _, err := rec.Records.LoadVM(ctx, vm)
 	if err != nil {
@@ -81,5 +81,5 @@ func (rec *Recorder) Restore(ctx context.Context, vm string, q client.OutagesReq
 	if err != nil {
 		return nil, api.Refuse("the backup's record of outages of %s is damaged (%v): use another backup, or remove that entry from \"outages\"", vm, err)
 	}
-	return struct{}{}, c.PaintDays(ctx, map[string][]availability.Day{vm: days})
+	return struct{}{}, c.MergeDays(ctx, map[string][]availability.Day{vm: days})
 }

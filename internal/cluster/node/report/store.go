@@ -69,7 +69,7 @@ func (rec *Recorder) KeepJournal(context.Context) error {
 	return err
 }
 
-// Store paints the tracks onto the cluster's record when that is due. One write serves many VMs.
+// Store merges the tracks into the cluster's record when that is due. One write serves many VMs.
 func (rec *Recorder) Store(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	type settled struct {
 		availability.Account
@@ -95,7 +95,7 @@ func (rec *Recorder) Store(ctx context.Context, c *etcd.Client, s *registry.Snap
 		return nil
 	}
 
-	err := c.PaintDays(ctx, days)
+	err := c.MergeDays(ctx, days)
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
 	rec.stored = now

@@ -8,24 +8,24 @@ import "time"
 // waits for a CPU, or was stopped for a moment, while its host's kernel still takes what
 // we send and acknowledges it. A dead process would have been answered for by a reset.
 // So while nothing is heard frames without a packet are sent, and TCP is asked when it last had an
-// acknowledgement: one that is younger than the last word is a Breath.
+// acknowledgement: one that is newer than the last packet is reported as world.HostAlive.
 const (
-	breathEvery = 40 * time.Millisecond
-	quiet       = 3 * breathEvery // heard of before that is no silence
+	livenessEvery = 40 * time.Millisecond
+	quiet         = 3 * livenessEvery // heard of before that is no silence
 )
 
-// breathes asks for the peer's kernel, if it is time to.
-func (c *conn) breathes(now time.Duration) bool {
+// hostIsAlive asks for the peer's kernel, if it is time to.
+func (c *conn) hostIsAlive(now time.Duration) bool {
 	t := &c.link.times
 	silence := now - t.heard
-	if silence < quiet || now-t.breathed < breathEvery {
+	if silence < quiet || now-t.livenessAt < livenessEvery {
 		return false
 	}
-	t.breathed = now
+	t.livenessAt = now
 	c.out.nudge()
 	// TCP counts in milliseconds and ticks.
 	since, ok := c.socket.acknowledged()
-	return ok && since < silence-breathEvery/2 && since < quiet
+	return ok && since < silence-livenessEvery/2 && since < quiet
 }
 
 // nudge sends a frame without a packet, if nothing else waits to leave.

@@ -13,7 +13,7 @@ import (
 
 // Heartbeats go on during a turn that keeps computing. They end if the turn uses no CPU time, and if the loop takes
 // short turns and chooses to be silent.
-func TestPulse(t *testing.T) {
+func TestRepeater(t *testing.T) {
 	for name, c := range map[string]struct {
 		turns uint64
 		cpu   time.Duration // that pass between two looks
@@ -59,11 +59,11 @@ func TestPulse(t *testing.T) {
 }
 
 // A turn that is blocked nearly all the time earns no heartbeat, however its CPU time adds up. One that shares a CPU does.
-func TestPulseNeedsShare(t *testing.T) {
+func TestRepeaterNeedsShare(t *testing.T) {
 	for percent, want := range map[time.Duration]int{1: 0, 8: 0, 25: 399} {
 		var seen workSample
 		beats, start := 0, time.Now()
-		for passed := time.Duration(0); passed < longestTurn; passed += pulseEvery {
+		for passed := time.Duration(0); passed < longestTurn; passed += repeatEvery {
 			if seen.earns(workSample{at: start.Add(passed), cpu: passed * percent / 100}) {
 				beats++
 			}

@@ -28,12 +28,12 @@ import (
 // A loop that is stopped, or mostly blocked in the kernel as when its host swaps, gets no such help. Nor does one that is silent
 // on purpose, because its turns are short. Heartbeats renew no lease, so none of this lets an output leave.
 const (
-	pulseAfter = 100 * time.Millisecond // without a heartbeat of the loop's
-	pulseEvery = 25 * time.Millisecond
-	// pulseWork is the CPU time that a turn must use between two heartbeats. A loop that merely waits for a CPU needs far less to end its turn.
-	pulseWork = 2 * time.Millisecond
-	// pulseShare says that it must also have computed for one part in so many of that time.
-	pulseShare = 10
+	repeatAfter = 100 * time.Millisecond // without a heartbeat of the loop's
+	repeatEvery = 25 * time.Millisecond
+	// leastWork is the CPU time that a turn must use between two heartbeats. A loop that merely waits for a CPU needs far less to end its turn.
+	leastWork = 2 * time.Millisecond
+	// leastShare says that it must also have computed for one part in so many of that time.
+	leastShare = 10
 	// longestTurn is when a turn counts as an endless loop.
 	longestTurn = 10 * time.Second
 )
@@ -41,8 +41,8 @@ const (
 // Work tells how a loop works: the number of its turn, and the CPU time of its thread. Any goroutine may call it.
 type Work func() (turn uint64, cpu time.Duration)
 
-// pulse sends the heartbeats of a socket during a long turn.
-type pulse struct {
+// repeater sends the heartbeats of a socket during a long turn.
+type repeater struct {
 	mu     sync.Mutex
 	timer  *time.Timer // nil before the first heartbeat
 	closed bool
@@ -64,7 +64,7 @@ type workSample struct {
 // earns takes the next sample, and reports whether the turn has computed enough for another heartbeat.
 func (s *workSample) earns(next workSample) bool {
 	same := !s.at.IsZero() && next.turn == s.turn
-	if same && next.cpu-s.cpu < max(pulseWork, next.at.Sub(s.at)/pulseShare) {
+	if same && next.cpu-s.cpu < max(leastWork, next.at.Sub(s.at)/leastShare) {
 		return false
 	}
 	*s = next
@@ -73,21 +73,21 @@ func (s *workSample) earns(next workSample) bool {
 
 // keepUp notes a heartbeat that the loop has sent.
 func (b *beat) keepUp(heartbeat []byte, key [32]byte) {
-	p := &b.pulse
+	p := &b.repeater
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last, p.key = append(p.last[:0], heartbeat...), key
 	p.until, p.sent, p.seen = time.Now().Add(longestTurn), 0, workSample{}
 	if p.timer == nil {
-		p.timer = time.AfterFunc(b.link.cfg.scaled(pulseAfter), b.standIn)
+		p.timer = time.AfterFunc(b.link.cfg.scaled(repeatAfter), b.standIn)
 		return
 	}
-	p.timer.Reset(b.link.cfg.scaled(pulseAfter))
+	p.timer.Reset(b.link.cfg.scaled(repeatAfter))
 }
 
 // standIn runs when the loop's heartbeat is overdue.
 func (b *beat) standIn() {
-	p := &b.pulse
+	p := &b.repeater
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	turn, cpu := b.link.cfg.Work()
@@ -102,11 +102,11 @@ func (b *beat) standIn() {
 			_ = b.try(ft.AppendHeartbeat(nil, h, key)) // a heartbeat may be lost
 		}
 	}
-	p.timer.Reset(b.link.cfg.scaled(pulseEvery))
+	p.timer.Reset(b.link.cfg.scaled(repeatEvery))
 }
 
 // stop returns when the socket is not used any more.
-func (p *pulse) stop() {
+func (p *repeater) stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed = true; p.timer != nil {
