@@ -42,7 +42,7 @@ func (a Account) With(other Account) Account {
 	for _, p := range other.Pauses {
 		if at := slices.IndexFunc(a.Pauses, func(q Pause) bool { return q.Epoch == p.Epoch && q.Kind == p.Kind }); at < 0 {
 			a.Pauses = append(a.Pauses, p)
-		} else if p.Test { // release 0.10 drops that field
+		} else if p.Test { // another server may have stored the pause without that mark
 			a.Pauses[at].Test = true
 		}
 	}

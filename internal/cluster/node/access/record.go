@@ -8,11 +8,11 @@ import (
 	"tandem/client"
 )
 
-// limitedRole precedes the role in the record of a limited token. An older daemon knows no such role, so
-// it refuses the token instead of ignoring its limits.
+// limitedRole precedes the role in the record of a limited token. A record that has lost its limits is then
+// refused, instead of allowing everything.
 const limitedRole = "limited-"
 
-// TokenOf decodes the record of a token. It fails if an older program has dropped the token's limits.
+// TokenOf decodes the record of a token. It fails if the role and the limits disagree.
 func TokenOf(t client.APIToken) (client.Token, bool) {
 	name, limited := strings.CutPrefix(t.Role, limitedRole)
 	role, err := client.ParseRole(name)

@@ -137,12 +137,8 @@ func SettingsAt(clientURL string) *Settings {
 // before etcd answers.
 func (s *Settings) Peers() (list []string) {
 	for _, url := range s.EtcdURLs() {
-		host, port, err := net.SplitHostPort(strings.TrimPrefix(url, "https://"))
-		if err != nil || url == s.ClientURL() {
-			continue
-		}
-		if p, err := strconv.Atoi(port); err == nil {
-			list = append(list, net.JoinHostPort(host, strconv.Itoa(p+2)))
+		if other := SettingsAt(url); other.Port != 0 && url != s.ClientURL() {
+			list = append(list, other.JoinAddr())
 		}
 	}
 	return list

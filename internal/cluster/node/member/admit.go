@@ -231,8 +231,7 @@ func checkAddressFree(s *registry.Snapshot, members []etcd.Member, q admissionRe
 	return err
 }
 
-// forgetPredecessor deletes what is left of a removed machine with the new host's name. Its removal may have been interrupted, or
-// done by an older daemon.
+// forgetPredecessor deletes what is left of a removed machine with the new host's name. Its removal may have been interrupted.
 func (ad *Admitter) forgetPredecessor(ctx context.Context, c *etcd.Client, s *registry.Snapshot, q admissionRequest) error {
 	if _, hadDisks := s.Storage[q.Name]; hadDisks && q.Witness { // A server replaces that report with its own.
 		if err := c.SaveStorage(ctx, s, q.Name, nil); err != nil {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -65,7 +64,7 @@ func (mb *Member) Load() error {
 // Dump returns nil if there is no dump that can be used.
 func (mb *Member) Dump() *etcd.Dump {
 	var f dumpFile
-	if b, err := os.ReadFile(mb.path(local.DumpFile)); err != nil || json.Unmarshal(b, &f) != nil || f.Version != dumpVersion {
+	if local.LoadJSON(mb.path(local.DumpFile), &f) != nil || f.Version != dumpVersion {
 		return nil
 	}
 	return &f.Dump

@@ -4,6 +4,7 @@ package member
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -40,11 +41,8 @@ var errMember = errors.New("this host is already in a cluster")
 
 // Init founds a cluster, and returns a token for the others.
 func (mb *Member) Init(ctx context.Context, r client.InitRequest) (token string, err error) {
-	s := &local.Settings{Name: r.Name, Address: r.Address, Port: r.Port, Domain: r.Domain, Labels: r.Labels,
+	s := &local.Settings{Name: r.Name, Address: r.Address, Port: cmp.Or(r.Port, client.DefaultPort), Domain: r.Domain, Labels: r.Labels,
 		Cluster: rand.Text(), Embedded: len(r.Etcd) == 0, URLs: r.Etcd, CA: r.EtcdCA, Cert: r.EtcdCert, Key: r.EtcdKey}
-	if s.Port == 0 {
-		s.Port = client.DefaultPort
-	}
 	if err := s.Check(); err != nil {
 		return "", err
 	}
@@ -185,7 +183,7 @@ type admissionRequest struct {
 	Witness bool   `json:"witness"`
 	Request []byte `json:"request"` // for a certificate
 
-	Release client.Release `json:"release,omitempty"` // 0 before release 0.9
+	Release client.Release `json:"release,omitempty"`
 }
 
 type admission struct {
@@ -215,10 +213,7 @@ func (mb *Member) Join(ctx context.Context, r client.JoinRequest) error {
 	if r.Witness && !mb.local.Witness {
 		return errors.New("this host runs tandem node, not tandem witness: run 'systemctl disable --now tandem-node' first, or leave out --witness")
 	}
-	s := &local.Settings{Name: r.Name, Address: r.Address, Port: r.Port, Domain: r.Domain, Labels: r.Labels, Witness: mb.local.Witness, Joins: true}
-	if s.Port == 0 {
-		s.Port = client.DefaultPort
-	}
+	s := &local.Settings{Name: r.Name, Address: r.Address, Port: cmp.Or(r.Port, client.DefaultPort), Domain: r.Domain, Labels: r.Labels, Witness: mb.local.Witness, Joins: true}
 	if err := s.Check(); err != nil {
 		return err
 	}

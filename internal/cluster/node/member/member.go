@@ -97,7 +97,7 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings, guide Gu
 func (mb *Member) ensureMember(ctx context.Context, set *local.Settings, peerQueryDone bool) (readded bool, err error) {
 	dir := filepath.Join(mb.local.State, local.EtcdDir)
 	if etcd.Begun(dir) {
-		learnAddresses(set, mb.own.members())
+		set.Learn(withClientURLs(set.EtcdURLs(), mb.own.members())) // they lack a host that joined just before this one lost power
 	}
 	var unanswered error
 	if !etcd.Begun(dir) && !mb.IsBecoming() && mb.knowsOthers(set) {
@@ -139,16 +139,14 @@ func (mb *Member) knowsOthers(set *local.Settings) bool {
 	return set.Joins || len(mb.Caller.Servers(mb.History())) > 0 || len(othersOf(set)) > 0
 }
 
-// learnAddresses adds the addresses of some members to the settings. The settings lack the address of a host that joined just
-// before this host lost power.
-func learnAddresses(set *local.Settings, members []etcd.Member) {
-	urls := set.EtcdURLs()
+// withClientURLs adds the members' addresses to a list that lacks them.
+func withClientURLs(urls []string, members []etcd.Member) []string {
 	for _, m := range members {
 		if m.Client != "" && !slices.Contains(urls, m.Client) {
 			urls = append(urls, m.Client)
 		}
 	}
-	set.Learn(urls)
+	return urls
 }
 
 // replaceMember adds this host to etcd again, as a member with no data.

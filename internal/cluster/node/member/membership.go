@@ -30,7 +30,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -288,18 +287,14 @@ func (mb *Member) SaveProgress(_ context.Context, c *etcd.Client) error {
 func (mb *Member) addKnownVoters(c *etcd.Client) {
 	known := mb.records.Settings().EtcdURLs()
 	members := mb.own.members()
-	if slices.ContainsFunc(records.Voters(members), func(m etcd.Member) bool { return m.Client != "" && !slices.Contains(known, m.Client) }) {
+	if len(withClientURLs(known, records.Voters(members))) > len(known) {
 		mb.useVoters(c, members, known)
 	}
 }
 
 // useVoters makes this host send its requests to the given URLs, and to the voters among the given members.
 func (mb *Member) useVoters(c *etcd.Client, members []etcd.Member, urls []string) {
-	for _, m := range records.Voters(members) {
-		if m.Client != "" && !slices.Contains(urls, m.Client) {
-			urls = append(urls, m.Client)
-		}
-	}
+	urls = withClientURLs(urls, records.Voters(members))
 	if len(urls) > 0 && mb.records.Settings().Learn(urls) {
 		cfg := mb.records.Settings().EtcdConfig(mb.local.State)
 		c.SetEndpoints(cfg.Endpoints)

@@ -56,8 +56,7 @@ func markStarting(ctx context.Context, c *etcd.Client, s *registry.Snapshot) err
 	return c.SaveShutdown(ctx, s, &next)
 }
 
-// starting is the task that shows the progress of a start. It only watches: the record of the shutdown drives the start, as on
-// older releases.
+// starting is the task that shows the progress of a start. It only watches: the record of the shutdown drives the start.
 type starting struct{}
 
 func (*starting) Phases() []tasks.Phase {
