@@ -119,12 +119,12 @@ func (d *disk) logicalVolumes(on []place) (places []place) {
 func (d *disk) open(p place) {
 	v := &volume{device: p, names: p.names, kind: p.kind, id: p.id, partLabel: p.partLabel, mirrored: endsInRAID(p)}
 	if fs, err := ext4.OpenReader(p, p.size); err == nil {
-		v.fileSystem, v.format, v.uuid, v.label = extFS{fs}, "ext4", uuid(fs.UUID), fs.Label
+		v.fileSystem, v.format, v.uuid, v.label = fs, "ext4", uuid(fs.UUID), fs.Label
 	} else if fs, err := xfs.Open(p, p.size); err == nil {
 		v.fileSystem, v.format, v.uuid, v.label = fs, "XFS", uuid(fs.UUID), fs.Label
 	} else if fs, err := btrfs.Open(p, p.size); err == nil {
 		v.fileSystem, v.format, v.uuid, v.label = fs, btrfsFormat, uuid(fs.UUID), fs.Label
-		if standard := fs.Default(); standard != nil {
+		if standard, differs := fs.Default(); differs {
 			v.fileSystem = either{fs, standard}
 		}
 	} else if fs, err := fat.Open(p, p.size); err == nil {
@@ -182,17 +182,6 @@ func (d *disk) search(way, what string) *volume {
 		}
 	}
 	return nil
-}
-
-// extFS lists names alone.
-type extFS struct{ *ext4.Reader }
-
-func (e extFS) ReadDir(name string) (list []string, err error) {
-	entries, err := e.Reader.ReadDir(name)
-	for _, d := range entries {
-		list = append(list, d.Name)
-	}
-	return list, err
 }
 
 // either looks in one file system and then in another: paths of a Btrfs begin at its top or, as openSUSE's GRUB

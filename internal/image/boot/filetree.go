@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"tandem/internal/image/btrfs"
+	"tandem/internal/image/ext4"
 	"tandem/internal/image/tree"
 	"tandem/internal/image/xfs"
 )
@@ -91,12 +92,12 @@ func titleOf(slot int, names []string) string {
 
 func (v *volume) replayJournal() error {
 	switch fs := v.fileSystem.(type) {
-	case extFS:
+	case *ext4.Reader:
 		replayed, err := fs.Replayed()
 		if err != nil {
 			return err
 		}
-		v.fileSystem = extFS{replayed}
+		v.fileSystem = replayed
 	case *xfs.Reader:
 		replayed, err := fs.Replayed()
 		if err != nil {
@@ -188,14 +189,6 @@ type walker struct {
 func (w walker) Root() (File, error)                       { return w.root, nil }
 func (w walker) Child(dir File, name string) (File, error) { return w.t.child(dir, name) }
 
-func (walker) Link(f File) (target string, is bool, err error) {
-	if f.Info().Kind() != tree.Symlink {
-		return "", false, nil
-	}
-	target, err = f.Target()
-	return target, true, err
-}
-
 func (t *FileTree) child(dir File, name string) (File, error) {
 	if mounted, is := t.mounts[path.Join(dir.Path, name)]; is {
 		return t.below(dir, mounted), nil
@@ -204,14 +197,9 @@ func (t *FileTree) child(dir File, name string) (File, error) {
 	if err != nil {
 		return File{}, err
 	}
-	i, found := slices.BinarySearchFunc(list, name, func(e tree.Entry, name string) int { return strings.Compare(e.Name, name) })
-	if !found && dir.volume != nil && dir.volume.format == "FAT" {
-		i = slices.IndexFunc(list, func(e tree.Entry) bool { return strings.EqualFold(e.Name, name) })
-		found = i >= 0
-	}
-	switch {
+	switch e, found := tree.Find(list, name, dir.volume != nil && dir.volume.format == "FAT"); {
 	case found:
-		return t.open(dir, list[i])
+		return t.open(dir, e)
 	case dir.offDisk:
 		return File{}, errors.New(t.notes[dir.Path])
 	}
@@ -277,14 +265,10 @@ func (t *FileTree) entries(dir File) ([]tree.Entry, error) {
 	if list, known := t.listings[key]; known {
 		return list, nil
 	}
-	list, err := dir.Entries()
+	list, err := tree.List(dir)
 	if err != nil {
 		return nil, err
 	}
-	if len(list) > tree.MaxEntries {
-		return nil, tree.ErrEntries
-	}
-	slices.SortStableFunc(list, func(a, b tree.Entry) int { return strings.Compare(a.Name, b.Name) })
 	if t.listed > maxListed {
 		t.listings, t.listed = map[listingKey][]tree.Entry{}, 0
 	}

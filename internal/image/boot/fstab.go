@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"tandem/internal/image/btrfs"
+	"tandem/internal/image/ext4"
 	"tandem/internal/image/tree"
 )
 
@@ -96,7 +97,7 @@ func (t *FileTree) readFstab() ([]fstabLine, error) {
 	}
 	var text []byte
 	if err == nil {
-		text, err = readAll(f, maxFstab)
+		text, err = tree.ReadFile(f, maxFstab)
 	}
 	lines := parseFstab(string(text))
 	if err == nil && len(lines) > maxFstabLines {
@@ -266,7 +267,7 @@ func (t *FileTree) topOf(r *Root, has string) File {
 
 // lastMountPoint returns where the guest last mounted the volume. Only ext4 records that.
 func (v *guestVolume) lastMountPoint() string {
-	if fs, is := v.fileSystem.(extFS); is && strings.HasPrefix(fs.MountPoint, "/") && fs.MountPoint != "/" {
+	if fs, is := v.fileSystem.(*ext4.Reader); is && strings.HasPrefix(fs.MountPoint, "/") && fs.MountPoint != "/" {
 		return path.Clean(fs.MountPoint)
 	}
 	return ""

@@ -17,7 +17,7 @@ import (
 // default entry, while KernelArgs takes the first entry for the kernel, even one that the boot
 // loader would never reach.
 func KernelArgs(fs *ext4.Reader, kernel string) []string {
-	return (&volume{fileSystem: extFS{fs}}).kernelArgs(kernel)
+	return (&volume{fileSystem: fs}).kernelArgs(kernel)
 }
 
 // argSources are the files that KernelArgs searches, in order. A directory holds one entry in each file.

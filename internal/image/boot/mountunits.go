@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"tandem/internal/image/ext4"
 	"tandem/internal/image/tree"
 )
 
@@ -55,7 +56,7 @@ func (t *FileTree) mountUnits() (lines []fstabLine) {
 		if err != nil {
 			continue
 		}
-		text, _ := readAll(f, maxFstab)
+		text, _ := tree.ReadFile(f, maxFstab)
 		if l := parseMountUnit(string(text)); strings.HasPrefix(l.point, "/") && l.point != "/" && l.device != "" {
 			if !slices.Contains(enabled, name) {
 				l.options = append(l.options, "noauto")
@@ -98,7 +99,7 @@ func (t *FileTree) doubtUnnamed() {
 			continue
 		}
 		if v.lastMountPoint() == "" {
-			if _, records := v.fileSystem.(extFS); !records && v.format != "FAT" { // FAT is nearly always the firmware's
+			if _, records := v.fileSystem.(*ext4.Reader); !records && v.format != "FAT" { // FAT is nearly always the firmware's
 				t.doubtEverywhere(v)
 			}
 			continue

@@ -4,7 +4,6 @@ package boot
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 
@@ -36,22 +35,9 @@ func ReadPath(devices []*io.SectionReader, name string, limit int64) (found Foun
 		}
 		return found, err
 	default:
-		found.Content, err = readAll(f, limit)
+		found.Content, err = tree.ReadFile(f, limit)
 	}
 	return found, err
-}
-
-func readAll(f File, limit int64) ([]byte, error) {
-	if info := f.Info(); info.Kind() != tree.Regular || info.Size > limit {
-		return nil, fmt.Errorf("it is not a regular file of at most %d bytes: %w", limit, tree.ErrName)
-	}
-	content, err := tree.ContentOf(f)
-	if err != nil {
-		return nil, err
-	}
-	b := make([]byte, content.Size)
-	_, err = content.ReadAt(b, 0)
-	return b, err
 }
 
 // maxSteps bounds a trail.
@@ -60,7 +46,7 @@ const maxSteps = 256
 // trail returns the steps by which a path is followed. It is empty if a file system on the way records no changes, as FAT does.
 func (t *FileTree) trail(name string) (all tree.Trail) {
 	for _, root := range t.roots {
-		trail := tree.Trace(walker{t, root}, func(f File) tree.Stamp { return f.Info().Stamp }, name)
+		trail := tree.Trace(walker{t, root}, name)
 		all = append(all, trail...)
 		if len(trail) == 0 || len(all) > maxSteps || slices.ContainsFunc(trail, func(s tree.Step) bool { return s.Dir == 0 }) {
 			return nil

@@ -5,7 +5,7 @@
 //	superblock ─► chunk tree: where logical addresses are on the disk
 //	     └─► root tree ─► a tree for each subvolume: inodes, names, extents of files
 //
-// Paths begin at the top subvolume; others are folders in it. A file system may be hostile: each read is
+// Paths begin at the top subvolume; others are directories in it. A file system may be hostile: each read is
 // bounded by the caller's limit, each walk by a count. Checksums are not verified, and a log that was not
 // replayed is ignored.
 //
@@ -30,6 +30,7 @@ var ErrFormat = errors.New("not a readable Btrfs file system")
 
 // Reader is an open file system.
 type Reader struct {
+	tree.FS
 	dev   io.ReaderAt
 	size  int64
 	UUID  [16]byte
@@ -39,7 +40,8 @@ type Reader struct {
 	chunks []chunk
 	roots  uint64 // address of the root tree
 
-	top, standard uint64 // subvolumes: where paths begin, and what is mounted if none is named
+	standard   uint64 // the subvolume that is mounted if none is named
+	followsAll bool   // a snapshot shows the subvolumes of its original, as in GRUB
 }
 
 // chunk says where a run of logical addresses lies.
@@ -99,7 +101,7 @@ func Open(dev io.ReaderAt, size int64) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.top, r.standard = topVolume, topVolume
+	r.FS, r.standard = r.paths(topVolume), topVolume
 	return r, r.findDefault()
 }
 
@@ -122,11 +124,10 @@ func (r *Reader) findDefault() error {
 		if k.object != rootDir || k.kind != dirItem {
 			return false, nil
 		}
-		names(data, func(name string, to key) bool {
+		names(data, func(name string, to key) {
 			if name == "default" {
 				r.standard = to.object
 			}
-			return true
 		})
 		return true, nil
 	})
@@ -231,18 +232,19 @@ func (r *Reader) find(root, object uint64, kind uint8) (found []byte, err error)
 	return found, err
 }
 
-// names reads the entries of a folder that share an item: where each leads, and its name.
-func names(b []byte, fn func(name string, to key) bool) {
+// names reads the entries of a directory that share an item: where each leads, and its name.
+func names(b []byte, fn func(name string, to key)) {
 	for len(b) >= 30 {
 		data, length := int(le.Uint16(b[25:])), int(le.Uint16(b[27:]))
-		if 30+length+data > len(b) || !fn(string(b[30:30+length]), readKey(b)) {
+		if 30+length+data > len(b) {
 			return
 		}
+		fn(string(b[30:30+length]), readKey(b))
 		b = b[30+length+data:]
 	}
 }
 
-// subvolume returns the address of a subvolume's tree, and its top folder.
+// subvolume returns the address of a subvolume's tree, and its top directory.
 func (r *Reader) subvolume(id uint64) (node, error) {
 	b, err := r.find(r.roots, id, rootItem)
 	if err != nil {

@@ -28,7 +28,8 @@ func TestRead(t *testing.T) {
 	if b, err := r.ReadFile("/@/file", 100); err != nil || string(b) != "sub\n" {
 		t.Errorf("in a subvolume: %q, %v", b, err)
 	}
-	if b, err := r.Default().ReadFile("/file", 100); err != nil || string(b) != "sub\n" {
+	standard, _ := r.Default()
+	if b, err := standard.ReadFile("/file", 100); err != nil || string(b) != "sub\n" {
 		t.Errorf("in the default subvolume: %q, %v", b, err)
 	}
 }

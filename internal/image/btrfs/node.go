@@ -52,9 +52,14 @@ func (o *opened) Info() tree.Info {
 }
 
 func (o *opened) Entries() (list []tree.Entry, err error) {
-	err = o.r.each(o.node, func(name string, to key) bool {
-		list = append(list, tree.Entry{Name: name, Open: func() (tree.Node, error) { return o.child(to) }})
-		return len(list) <= tree.MaxEntries
+	err = o.items(dirIndex, func(_ uint64, data []byte) error {
+		names(data, func(name string, to key) {
+			list = append(list, tree.Entry{Name: name, Open: func() (tree.Node, error) { return o.child(to) }})
+		})
+		if len(list) > tree.MaxEntries {
+			return tree.ErrEntries
+		}
+		return nil
 	})
 	return list, err
 }
@@ -73,15 +78,15 @@ func (o *opened) child(to key) (tree.Node, error) {
 		isOurs = k == reference
 		return false, nil
 	})
-	if err != nil || !isOurs {
+	if err != nil || !isOurs && !o.r.followsAll {
 		return tree.EmptyDirectory{}, err
 	}
 	return o.r.Subvolume(to.object)
 }
 
 func (o *opened) Target() (string, error) {
-	target, _, err := o.r.Link(o.node)
-	return target, err
+	target, err := tree.ReadAll(o, maxTarget)
+	return string(target), err
 }
 
 // items calls each for the inode's items of one kind.

@@ -25,6 +25,8 @@ import (
 	"tandem/internal/image"
 	"tandem/internal/image/deb"
 	"tandem/internal/image/ext4"
+	"tandem/internal/image/internal/fileio"
+	"tandem/internal/image/tree"
 )
 
 // Packages have scripts, programs of the guest's CPU, which make users, alternatives,
@@ -173,18 +175,18 @@ func (b *Builder) runScripts(ctx context.Context, start time.Time, out io.Writer
 	if err = c.outcome(err); err != nil {
 		return nil, err
 	}
-	tree, err := ext4.OpenReader(f, workSize)
+	files, err := ext4.OpenReader(f, workSize)
 	if err != nil {
 		return nil, err
 	}
 	if out == nil {
-		return writeTree(ctx, io.Discard, tree, b.Archive.date())
+		return writeTree(ctx, io.Discard, files, b.Archive.date())
 	}
 	z, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(true))
 	if err != nil {
 		return nil, err
 	}
-	sums, err := writeTree(ctx, z, tree, b.Archive.date())
+	sums, err := writeTree(ctx, z, files, b.Archive.date())
 	return sums, errors.Join(err, z.Close())
 }
 
@@ -315,33 +317,35 @@ func matches(patterns []string, name string) bool {
 // the time of the build leaves no trace. Those of later security updates keep theirs, which Python's compiled files record.
 func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time) (treeSums, error) {
 	t, sums := tar.NewWriter(w), treeSums{}
-	first := map[uint32]string{} // names of files that have several
-	gone := map[string]bool{}    // folders that were dropped
-	err := fs.Walk(func(f ext4.File) error {
-		if isDropped(f.Name) || gone[path.Dir(f.Name)] {
-			gone[f.Name] = true
+	first := map[uint64]string{} // names of files that have several
+	gone := map[string]bool{}    // directories that were dropped
+	err := fs.Walk(func(name string, n tree.Node) error {
+		if isDropped(name) || gone[path.Dir(name)] {
+			gone[name] = true
 			return ctx.Err()
 		}
-		h := &tar.Header{Name: strings.TrimPrefix(f.Name, "/"), Mode: int64(f.Attr.Mode), Uid: int(f.Attr.UID), Gid: int(f.Attr.GID), ModTime: f.Attr.Time,
-			Format: tar.FormatPAX}
+		f := n.Info()
+		h := &tar.Header{Name: strings.TrimPrefix(name, "/"), Mode: int64(f.Mode & 0o7777), Uid: int(f.UID), Gid: int(f.GID),
+			ModTime: f.Modified.Truncate(time.Second).UTC(), Format: tar.FormatPAX}
 		if h.ModTime.After(date) && h.ModTime.Sub(date) < 24*time.Hour {
 			h.ModTime = date
 		}
 		var content []byte
 		var err error
-		switch f.Kind {
-		case ext4.Dir:
+		switch f.Kind() {
+		case tree.Directory:
 			h.Typeflag = tar.TypeDir
-		case ext4.Symlink:
-			h.Typeflag, h.Linkname = tar.TypeSymlink, f.Target
-		case ext4.FIFO:
+		case tree.Symlink:
+			h.Typeflag = tar.TypeSymlink
+			h.Linkname, err = n.Target()
+		case tree.FIFO:
 			h.Typeflag = tar.TypeFifo
-		case ext4.Char, ext4.Block:
-			h.Typeflag, h.Devmajor, h.Devminor = tar.TypeChar, int64(f.Rdev[0]), int64(f.Rdev[1])
-			if f.Kind == ext4.Block {
+		case tree.CharDevice, tree.BlockDevice:
+			h.Typeflag, h.Devmajor, h.Devminor = tar.TypeChar, int64(f.Major), int64(f.Minor)
+			if f.Kind() == tree.BlockDevice {
 				h.Typeflag = tar.TypeBlock
 			}
-		case ext4.Regular:
+		case tree.Regular:
 			h.Typeflag = tar.TypeReg
 			if old := first[f.Inode]; old != "" {
 				h.Typeflag, h.Linkname = tar.TypeLink, old
@@ -350,17 +354,17 @@ func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time
 			if f.Links > 1 {
 				first[f.Inode] = h.Name
 			}
-			if text, ok := renewed[f.Name]; ok || isLog(f.Name) {
+			if text, ok := renewed[name]; ok || isLog(name) {
 				content = []byte(text)
 			} else {
-				content, err = fs.Content(f, maxFile)
+				content, err = tree.ReadFile(n, maxFile)
 			}
 			h.Size = int64(len(content))
 		default:
 			return nil // a socket
 		}
 		if err == nil {
-			h.PAXRecords, err = xattrRecords(fs, f)
+			h.PAXRecords, err = xattrRecords(n)
 		}
 		if err == nil {
 			err = t.WriteHeader(h)
@@ -369,15 +373,15 @@ func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time
 			_, err = t.Write(content)
 		}
 		h.ModTime = time.Time{}
-		sums[f.Name] = sha256.Sum256(fmt.Append(nil, *h, sha256.Sum256(content)))
-		return errors.Join(err, ctx.Err())
+		sums[name] = sha256.Sum256(fmt.Append(nil, *h, sha256.Sum256(content)))
+		return errors.Join(fileio.Wrap(name, err), ctx.Err())
 	})
 	return sums, errors.Join(err, t.Close())
 }
 
 // xattrRecords returns a file's extended attributes, such as capabilities and ACLs, for its tar header.
-func xattrRecords(fs *ext4.Reader, f ext4.File) (map[string]string, error) {
-	list, err := fs.Xattrs(f)
+func xattrRecords(n tree.Node) (map[string]string, error) {
+	list, err := n.Xattrs()
 	records := map[string]string{}
 	for _, x := range list {
 		records[ext4.XattrRecord+x.Name] = string(x.Value)

@@ -207,7 +207,7 @@ func (fs *FS) Symlink(name, target string, a Attr) error {
 	return nil
 }
 
-// Remove takes a name away; of a folder, with all that is in it. A symbolic link
+// Remove takes a name away; of a directory, with all that is in it. A symbolic link
 // is not followed. Nothing there is no error.
 func (fs *FS) Remove(name string) error {
 	dir, base := path.Split(path.Clean("/" + name))
@@ -240,7 +240,7 @@ func (fs *FS) detach(parent *node, base string) {
 	fs.inodes--
 }
 
-// Names lists a folder, in the order in which the names came.
+// Names lists a directory, in the order in which the names came.
 func (fs *FS) Names(dir string) ([]string, error) {
 	n, err := fs.lookup(dir, true)
 	if err == nil && n.kind != Dir {

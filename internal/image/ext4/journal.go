@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+
+	"tandem/internal/image/tree"
 )
 
 // The journal (JBD2) is a ring of transactions, each of which has newer content for some blocks. Its numbers are big-endian.
@@ -35,12 +37,15 @@ func (r *Reader) Replayed() (*Reader, error) {
 	if !r.unreplayed {
 		return r, nil
 	}
-	n, err := r.inode(journalInode)
+	n, err := r.open(journalInode)
 	if err != nil {
 		return nil, err
 	}
-	j := &journal{Reader: r, file: n, newer: map[uint64]journaled{}}
-	if err := j.scan(); err != nil {
+	j := &journal{Reader: r, newer: map[uint64]journaled{}}
+	if j.file, err = tree.ContentOf(n); err == nil {
+		err = j.scan()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("ext4: read the journal: %w", err)
 	}
 	return OpenReader(j, r.size)
@@ -49,7 +54,7 @@ func (r *Reader) Replayed() (*Reader, error) {
 // journal is a device with the blocks of its journal in their places.
 type journal struct {
 	*Reader
-	file  diskInode
+	file  *tree.Content
 	newer map[uint64]journaled
 
 	features         uint32
@@ -62,22 +67,24 @@ type journaled struct {
 	escaped bool
 }
 
-// advance returns the place of the ring's next block.
+// advance returns the offset in the journal of the ring's next block.
 func (j *journal) advance() (int64, error) {
-	block, _, err := j.find(j.file, j.next)
+	at := int64(j.next) * j.block
 	if j.next++; j.next == j.end {
 		j.next = j.first
 	}
-	at, outside := j.offset(block)
-	return at, errors.Join(err, outside)
+	if at+j.block > j.file.Size {
+		return 0, fmt.Errorf("%w: the journal is truncated", ErrFormat)
+	}
+	return at, nil
 }
 
 func (j *journal) readNext(b []byte) error {
 	at, err := j.advance()
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = j.file.ReadAt(b, at)
 	}
-	return j.readAt(b, at)
+	return err
 }
 
 func (j *journal) scan() error {
@@ -166,7 +173,7 @@ func (j *journal) ReadAt(b []byte, at int64) (int, error) {
 			continue
 		}
 		block := make([]byte, j.block)
-		if err := j.readAt(block, newer.at); err != nil {
+		if _, err := j.file.ReadAt(block, newer.at); err != nil {
 			return 0, err
 		}
 		if newer.escaped {

@@ -66,22 +66,32 @@ func (n diskInode) device() (major, minor uint32) {
 	return wide >> 8 & 0xfff, wide&0xff | wide>>12&0xfff00
 }
 
+// Entries reads an indexed directory like a plain one, because the index hides in empty entries.
 func (o *opened) Entries() (list []tree.Entry, err error) {
-	b, err := o.r.content(o.inode, tree.MaxDirectory)
-	if err != nil {
-		return nil, err
+	b, err := tree.ReadAll(o, tree.MaxDirectory)
+	for ; err == nil && len(b) >= 8 && len(list) <= tree.MaxEntries; b = b[le.Uint16(b[4:]):] {
+		number, size, length := le.Uint32(b), int(le.Uint16(b[4:])), int(b[6])
+		if size < 8 || size > len(b) || 8+length > size {
+			return nil, fmt.Errorf("%w: a damaged directory", ErrFormat)
+		}
+		if name := string(b[8:][:length]); number != 0 && name != "." && name != ".." {
+			list = append(list, tree.Entry{Name: name, Open: func() (tree.Node, error) { return o.r.open(number) }})
+		}
 	}
-	err = eachName(b, func(d DirEntry, number uint32) bool {
-		list = append(list, tree.Entry{Name: d.Name, Open: func() (tree.Node, error) { return o.r.open(number) }})
-		return len(list) <= tree.MaxEntries
-	})
 	return list, err
 }
 
-func (o *opened) Target() (string, error) { return o.r.target(o.inode) }
+func (o *opened) Target() (string, error) {
+	if size := o.inode.size(); size >= 0 && size < fastSymlink {
+		return string(o.inode.data()[:size]), nil
+	}
+	b, err := tree.ReadAll(o, 4096)
+	return string(b), err
+}
 
 func (o *opened) Extents() ([]tree.Extent, error) {
-	m := &blockMap{Reader: o.r, source: tree.ReadFunc(o.r.readAt), left: maxMapBlocks}
+	end := uint64(o.inode.size())/uint64(o.r.block) + 1
+	m := &blockMap{Reader: o.r, end: end, left: int(min(maxTreeDepth*end, maxMapBlocks))}
 	if o.inode.flags()&flagExtents != 0 {
 		err := m.addTree(o.inode.data(), maxTreeDepth)
 		return m.list, err
@@ -106,15 +116,15 @@ const maxMapBlocks = 1 << 20
 // blockMap collects the extents of a file.
 type blockMap struct {
 	*Reader
-	source tree.ReadFunc
-	list   []tree.Extent
-	left   int
+	list []tree.Extent
+	end  uint64 // the file has no block from this one on
+	left int    // how many more blocks of the map may be read, so that a small file can't cause much work
 }
 
 func (m *blockMap) add(logical, block, count uint64) error {
 	at, err := m.offset(block)
 	if err == nil {
-		m.list, err = tree.Append(m.list, tree.Extent{Offset: int64(logical) * m.block, Length: int64(count) * m.block, Source: m.source, At: at})
+		m.list, err = tree.Append(m.list, tree.Extent{Offset: int64(logical) * m.block, Length: int64(count) * m.block, Source: m.readAt, At: at})
 	}
 	return err
 }
@@ -143,6 +153,9 @@ func (m *blockMap) addTree(node []byte, maxDepth int) (err error) {
 	}
 	for i := 0; i < entries && err == nil; i++ {
 		e := node[12+12*i:]
+		if uint64(le.Uint32(e)) >= m.end {
+			break
+		}
 		if depth > 0 {
 			var child []byte
 			if child, err = m.read(uint64(le.Uint32(e[4:])) | uint64(le.Uint16(e[8:]))<<32); err == nil {
@@ -158,7 +171,7 @@ func (m *blockMap) addTree(node []byte, maxDepth int) (err error) {
 // addTable adds a block of ext2's map that stands for span blocks of the file.
 func (m *blockMap) addTable(block, logical, span uint64) error {
 	switch {
-	case block == 0:
+	case block == 0 || logical >= m.end:
 		return nil
 	case span == 1:
 		return m.add(logical, block, 1)

@@ -31,7 +31,7 @@ func reader(t testing.TB, name string) *Reader {
 }
 
 // What mke2fs wrote, in each of its formats, reads back: small and large files,
-// holes, folders of many names, links of all kinds.
+// holes, directories of many names, links of all kinds.
 func TestReadsMke2fs(t *testing.T) {
 	src := t.TempDir()
 	big := bytes.Repeat([]byte("0123456789abcdef"), 20<<10)
@@ -62,7 +62,7 @@ func TestReadsMke2fs(t *testing.T) {
 				t.Errorf("%v: %s: %d bytes, %v", kind, c.name, len(got), err)
 			}
 		}
-		if list, err := r.ReadDir("/boot/many"); err != nil || len(list) != 600 || list[0] != (DirEntry{"a-rather-long-name-0", Regular}) {
+		if list, err := r.ReadDir("/boot/many"); err != nil || len(list) != 600 || list[0] != "a-rather-long-name-0" {
 			t.Errorf("%v: %d names, %v", kind, len(list), err)
 		}
 		for name, want := range map[string]error{"/none": ErrNotExist, "/boot/big/x": ErrNotDir, "/loop": ErrName, "/boot": ErrName} {

@@ -62,11 +62,11 @@ func (r *Reader) attributes(entries, area []byte) (list []tree.Xattr, err error)
 }
 
 func (r *Reader) largeValue(inode uint32) ([]byte, error) {
-	n, err := r.inode(inode)
+	n, err := r.open(inode)
 	if err != nil {
 		return nil, err
 	}
-	return r.content(n, maxAttribute)
+	return tree.ReadAll(n, maxAttribute)
 }
 
 // aclOf converts a list as ext4 stores it: a version, and entries that have an ID only if they need one.

@@ -13,7 +13,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"unicode/utf16"
 
@@ -27,8 +26,8 @@ var ErrFormat = errors.New("not a readable FAT file system")
 
 // Reader is an open file system.
 type Reader struct {
-	dev     io.ReaderAt
-	size    int64
+	tree.FS
+	readAt  tree.ReadFunc
 	ID      uint32 // volume ID
 	Label   string
 	cluster int64 // bytes
@@ -40,8 +39,8 @@ type Reader struct {
 }
 
 const (
-	maxFolder = 4 << 20 // 65536 entries, and their long names
-	maxSector = 4096
+	maxDirectory = 4 << 20 // 65536 entries, and their long names
+	maxSector    = 4096
 )
 
 // Open reads the boot sector of a file system of at most size bytes.
@@ -62,7 +61,8 @@ func Open(dev io.ReaderAt, size int64) (*Reader, error) {
 	if sector < 512 || sector > maxSector || sector&(sector-1) != 0 || perCluster == 0 || perCluster&(perCluster-1) != 0 || tables == 0 || tableSize == 0 {
 		return nil, fmt.Errorf("%w: sectors of %d bytes", ErrFormat, sector)
 	}
-	r := &Reader{dev: dev, size: size, cluster: sector * perCluster, table: int64(le.Uint16(b[14:])) * sector, root: entry{folder: true}}
+	r := &Reader{readAt: tree.Bounded(dev, size, ErrFormat), cluster: sector * perCluster, table: int64(le.Uint16(b[14:])) * sector, root: entry{isDir: true}}
+	r.FS = tree.FS{Format: "fat", Root: r.Top, FoldCase: true}
 	rootAt := r.table + tables*tableSize*sector
 	r.data = rootAt + (roots*32+sector-1)/sector*sector
 	clusters := (sectors*sector - r.data) / r.cluster
@@ -89,101 +89,32 @@ func Open(dev io.ReaderAt, size int64) (*Reader, error) {
 	return r, nil
 }
 
-// entry is a file or folder.
+// entry is a file or directory.
 type entry struct {
-	name   string
-	folder bool
-	first  uint32 // cluster; 0 for none
-	size   int64  // of a file
-	at     int64  // of a root folder that has no clusters
+	name  string
+	isDir bool
+	first uint32 // cluster; 0 for none
+	size  int64  // of a file
+	at    int64  // of a root directory that has no clusters
 
 	modified int64 // in Unix seconds
 	readOnly bool
 }
 
-// ReadFile returns the content of a file of at most limit bytes.
-func (r *Reader) ReadFile(name string, limit int64) ([]byte, error) {
-	e, err := tree.Lookup(r, name)
-	if err == nil && (e.folder || e.size > limit) {
-		err = fmt.Errorf("it is a directory, or has more than %d bytes: %w", limit, tree.ErrName)
-	}
-	var b []byte
-	if err == nil {
-		b, err = r.content(e, e.size)
-	}
-	if err == nil && int64(len(b)) < e.size {
-		err = fmt.Errorf("%w: a file is truncated", ErrFormat)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("fat: read %s: %w", name, err)
-	}
-	return b, nil
-}
-
-// ReadDir lists the names in a folder, sorted.
-func (r *Reader) ReadDir(name string) ([]string, error) {
-	e, err := tree.Lookup(r, name)
-	var entries []entry
-	if err == nil {
-		entries, err = r.entries(e)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("fat: list %s: %w", name, err)
-	}
-	var list []string
-	for _, e := range entries {
-		list = append(list, e.name)
-	}
-	slices.Sort(list)
-	return list, nil
-}
-
-// Root is the top folder.
-func (r *Reader) Root() (entry, error) { return r.root, nil }
-
-// Link is false: there are none.
-func (r *Reader) Link(entry) (string, bool, error) { return "", false, nil }
-
-// Child finds a name in a folder, in any case.
-func (r *Reader) Child(dir entry, name string) (entry, error) {
-	list, err := r.entries(dir)
-	if err != nil {
-		return entry{}, err
-	}
-	for _, e := range list {
-		if strings.EqualFold(e.name, name) {
-			return e, nil
-		}
-	}
-	return entry{}, tree.ErrNotExist
-}
-
-// content reads a chain of clusters up to size bytes, runs of them at once.
-func (r *Reader) content(e entry, size int64) ([]byte, error) {
+// directory reads the bytes of a directory, which ends where its chain of clusters does.
+func (r *Reader) directory(e entry) (b []byte, err error) {
 	if e.at != 0 {
-		b := make([]byte, e.size)
+		b = make([]byte, e.size)
 		return b, r.readAt(b, e.at)
 	}
-	var b []byte
-	for c := e.first; int64(len(b)) < size && c >= 2 && c < r.count; {
-		start, n := c, int64(1)
-		for {
-			next, err := r.next(c)
-			if err != nil {
-				return nil, err
-			}
-			if c = next; next != start+uint32(n) || int64(len(b))+n*r.cluster >= size {
-				break
-			}
-			n++
-		}
-		run := make([]byte, min(n*r.cluster, size-int64(len(b))))
-		if err := r.readAt(run, r.data+int64(start-2)*r.cluster); err != nil {
+	cluster := make([]byte, r.cluster)
+	for c := e.first; err == nil && len(b) < maxDirectory && c >= 2 && c < r.count; c, err = r.next(c) {
+		if err := r.readAt(cluster, r.data+int64(c-2)*r.cluster); err != nil {
 			return nil, err
 		}
-		b = append(b, run...)
+		b = append(b, cluster...)
 	}
-	return b, nil
+	return b, err
 }
 
 // next is the cluster that follows one; one that is out of range ends a chain.
@@ -204,29 +135,18 @@ func (r *Reader) next(c uint32) (uint32, error) {
 	return n, nil
 }
 
-func (r *Reader) readAt(b []byte, at int64) error {
-	if at < 0 || at > r.size-int64(len(b)) {
-		return fmt.Errorf("%w: a read at offset %d is outside its %d bytes", ErrFormat, at, r.size)
-	}
-	_, err := r.dev.ReadAt(b, at)
-	return err
-}
-
 // Attributes of an entry, and what marks one as free.
 const (
-	isVolume = 0x08
-	isFolder = 0x10
-	isLong   = 0x0f
-	free     = 0xe5
-	lastPart = 0x40
+	isVolume    = 0x08
+	isDirectory = 0x10
+	isLong      = 0x0f
+	free        = 0xe5
+	lastPart    = 0x40
 )
 
-// entries reads a folder: parts of a long name, the last first, go before the entry.
+// entries reads a isDir: parts of a long name, the last first, go before the entry.
 func (r *Reader) entries(dir entry) (list []entry, err error) {
-	if !dir.folder {
-		return nil, tree.ErrNotDir
-	}
-	b, err := r.content(dir, maxFolder)
+	b, err := r.directory(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -243,7 +163,7 @@ func (r *Reader) entries(dir entry) (list []entry, err error) {
 		if long = nil; b[0] == free || b[11]&isVolume != 0 || b[0] == '.' {
 			continue
 		}
-		e := entry{name: shortName(b), folder: b[11]&isFolder != 0, first: uint32(le.Uint16(b[26:])), size: int64(le.Uint32(b[28:]))}
+		e := entry{name: shortName(b), isDir: b[11]&isDirectory != 0, first: uint32(le.Uint16(b[26:])), size: int64(le.Uint32(b[28:]))}
 		e.modified, e.readOnly = modifiedOf(b), b[11]&isReadOnly != 0
 		if r.bits == 32 {
 			e.first |= uint32(le.Uint16(b[20:])) << 16

@@ -23,7 +23,7 @@ type opened struct {
 func (o *opened) Info() tree.Info {
 	modified := time.Unix(o.modified, 0)
 	info := tree.Info{Mode: uint32(tree.Regular) | 0o755, Links: 1, Size: o.size, Accessed: modified, Modified: modified, Changed: modified}
-	if o.folder {
+	if o.isDir {
 		info.Mode, info.Inode, info.Size = uint32(tree.Directory)|0o755, uint64(o.first)+1, 0
 	} else if o.readOnly {
 		info.Mode &^= 0o222
@@ -46,12 +46,12 @@ func (o *opened) Entries() (list []tree.Entry, err error) {
 }
 
 func (o *opened) Extents() (list []tree.Extent, err error) {
-	r, source := o.r, tree.ReadFunc(o.r.readAt)
+	r := o.r
 	for offset, c := int64(0), o.first; offset < o.size && err == nil; offset += r.cluster {
 		if c < 2 || c >= r.count {
 			return nil, fmt.Errorf("%w: a file is truncated", ErrFormat)
 		}
-		if list, err = tree.Append(list, tree.Extent{Offset: offset, Length: r.cluster, Source: source, At: r.data + int64(c-2)*r.cluster}); err == nil {
+		if list, err = tree.Append(list, tree.Extent{Offset: offset, Length: r.cluster, Source: r.readAt, At: r.data + int64(c-2)*r.cluster}); err == nil {
 			c, err = r.next(c)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"tandem/internal/image/debian"
 	"tandem/internal/image/ext4"
 	"tandem/internal/image/part"
+	"tandem/internal/image/tree"
 )
 
 // found is what starts an imported disk.
@@ -135,16 +136,17 @@ type kernel struct{ name, version string }
 
 var kernelNames = []string{"vmlinuz", "vmlinux", "Image"}
 
-// kernels lists a folder's, the newest first, names without a version last.
+// kernels lists the kernels in a directory, the newest first, and names without a version last.
 func kernels(fs *ext4.Reader, dir string) (list []kernel) {
-	entries, err := fs.ReadDir(dir)
-	if err != nil {
-		return nil
-	}
-	for _, e := range entries {
-		stem, version, _ := strings.Cut(strings.TrimSuffix(e.Name, ".efi"), "-")
-		if (slices.Contains(kernelNames, stem) || strings.HasSuffix(dir, "/Linux") && strings.HasSuffix(e.Name, ".efi")) && !strings.Contains(version, "rescue") && e.Kind != ext4.Dir {
-			list = append(list, kernel{e.Name, version})
+	names, _ := fs.ReadDir(dir) // a directory that can't be listed has none
+	for _, name := range names {
+		stem, version, _ := strings.Cut(strings.TrimSuffix(name, ".efi"), "-")
+		isKernel := slices.Contains(kernelNames, stem) || strings.HasSuffix(dir, "/Linux") && strings.HasSuffix(name, ".efi")
+		if !isKernel || strings.Contains(version, "rescue") {
+			continue
+		}
+		if n, err := fs.Lookup(path.Join(dir, name)); err != nil || n.Info().Kind() != tree.Directory {
+			list = append(list, kernel{name, version})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b kernel) int {

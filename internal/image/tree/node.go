@@ -182,7 +182,10 @@ func (f ReadFunc) ReadAt(b []byte, at int64) (int, error) {
 // Append adds an Extent to a list whose extents all have the same Source, and joins it with the last one if it continues that.
 func Append(list []Extent, e Extent) ([]Extent, error) {
 	if len(list) > 0 {
-		if last := &list[len(list)-1]; last.End() == e.Offset && last.At+last.Length == e.At {
+		switch last := &list[len(list)-1]; {
+		case e.Offset < last.End():
+			return nil, errOverlap
+		case e.Offset == last.End() && e.At == last.At+last.Length:
 			last.Length += e.Length
 			return list, nil
 		}

@@ -32,28 +32,27 @@ func (t Trail) Undisturbed(later Trail) bool {
 }
 
 // Trace returns the Trail of a path.
-func Trace[N any](s Source[N], stamp func(N) Stamp, name string) Trail {
-	t := &tracer[N]{Source: s, stamp: stamp}
+func Trace[N Node](s Source[N], name string) Trail {
+	t := &tracer[N]{Source: s}
 	switch found, err := Lookup(t, name); {
 	case err == nil:
-		return append(t.trail, Step{Dir: stamp(found)})
+		return append(t.trail, Step{Dir: found.Info().Stamp})
 	case errors.Is(err, ErrNotExist):
 		return t.trail
 	}
 	return nil
 }
 
-type tracer[N any] struct {
+type tracer[N Node] struct {
 	Source[N]
-	stamp func(N) Stamp
 	trail Trail
 }
 
 func (t *tracer[N]) Child(dir N, name string) (N, error) {
 	child, err := t.Source.Child(dir, name)
-	step := Step{Dir: t.stamp(dir)}
+	step := Step{Dir: dir.Info().Stamp}
 	if err == nil {
-		step.Child = t.stamp(child)
+		step.Child = child.Info().Stamp
 	}
 	t.trail = append(t.trail, step)
 	return child, err

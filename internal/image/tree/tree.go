@@ -24,14 +24,13 @@ const (
 )
 
 // Source is a file system with nodes of its own kind.
-type Source[N any] interface {
+type Source[N Node] interface {
 	Root() (N, error)
-	Child(dir N, name string) (N, error)          // ErrNotExist, ErrNotDir
-	Link(n N) (target string, is bool, err error) // whether it is a symbolic link, and where to
+	Child(dir N, name string) (N, error) // ErrNotExist, ErrNotDir
 }
 
 // Lookup finds what a path leads to.
-func Lookup[N any](s Source[N], name string) (found N, err error) {
+func Lookup[N Node](s Source[N], name string) (found N, err error) {
 	root, err := s.Root()
 	if err != nil {
 		return found, err
@@ -51,13 +50,13 @@ func Lookup[N any](s Source[N], name string) (found N, err error) {
 		if err != nil {
 			return found, err
 		}
-		target, is, err := s.Link(next)
-		if err != nil {
-			return found, err
-		}
-		if !is {
+		if next.Info().Kind() != Symlink {
 			at = append(at, next)
 			continue
+		}
+		target, err := next.Target()
+		if err != nil {
+			return found, err
 		}
 		if links++; links > maxLinks {
 			return found, fmt.Errorf("too many symbolic links: %w", ErrName)

@@ -18,13 +18,13 @@ const (
 )
 
 const (
-	extentSize = 16
-	maxExtents = tree.MaxExtents
-	maxDepth   = 8
-	maxFolder  = tree.MaxDirectory
-	maxTarget  = 1024
-	linkHeader = 56      // of a block with a link's target, "XSLM"
-	leafOffset = 1 << 35 // of a folder: what follows only helps to find names
+	extentSize   = 16
+	maxExtents   = tree.MaxExtents
+	maxDepth     = 8
+	maxDirectory = tree.MaxDirectory
+	maxTarget    = 1024
+	linkHeader   = 56      // of a block with a link's target, "XSLM"
+	leafOffset   = 1 << 35 // of a directory: what follows only helps to find names
 )
 
 // extent is a run of blocks of a file.
@@ -108,11 +108,11 @@ func (r *Reader) branches(node []byte, count, level int, list []extent) ([]exten
 
 var errTree = fmt.Errorf("%w: a damaged extent tree", ErrFormat)
 
-// content reads all bytes of a file, a folder or a symbolic link.
-func (r *Reader) content(n inode, limit int64) ([]byte, error) {
+// link reads the target of a symbolic link.
+func (r *Reader) link(n inode) ([]byte, error) {
 	size := n.size()
-	if size < 0 || size > limit {
-		return nil, fmt.Errorf("it has %d bytes, more than %d: %w", uint64(size), limit, tree.ErrName)
+	if size < 0 || size > maxTarget {
+		return nil, fmt.Errorf("it has %d bytes, more than %d: %w", uint64(size), maxTarget, tree.ErrName)
 	}
 	if n.format() == formatLocal {
 		fork := n.fork()
@@ -125,7 +125,7 @@ func (r *Reader) content(n inode, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.kind() == link && r.v5 && len(list) == 1 {
+	if r.v5 && len(list) == 1 {
 		return r.target(list[0], size)
 	}
 	return r.fill(list, size)

@@ -2,34 +2,10 @@
 
 package xfs
 
-import (
-	"fmt"
+import "fmt"
 
-	"tandem/internal/image/tree"
-)
-
-// Child finds a name in a folder.
-func (r *Reader) Child(dir inode, name string) (inode, error) {
-	number := uint64(0)
-	if err := r.each(dir, func(n string, inode uint64) bool {
-		if n == name {
-			number = inode
-		}
-		return number == 0
-	}); err != nil {
-		return nil, err
-	}
-	if number == 0 {
-		return nil, tree.ErrNotExist
-	}
-	return r.inode(number)
-}
-
-// each calls fn for the names of a folder until it says false.
+// each calls fn for the names of a directory until it says false.
 func (r *Reader) each(n inode, fn func(name string, inode uint64) bool) error {
-	if n.kind() != folder {
-		return tree.ErrNotDir
-	}
 	if n.format() == formatLocal {
 		return r.short(n.fork(), fn)
 	}
@@ -43,7 +19,7 @@ func (r *Reader) each(n inode, fn func(name string, inode uint64) bool) error {
 			end = e.first + e.count
 		}
 	}
-	if end > maxFolder/uint64(r.block) {
+	if end > maxDirectory/uint64(r.block) {
 		return fmt.Errorf("%w: a directory of %d blocks", ErrFormat, end)
 	}
 	b, err := r.fill(list, int64(end)*r.block)
@@ -56,7 +32,7 @@ func (r *Reader) each(n inode, fn func(name string, inode uint64) bool) error {
 	return err
 }
 
-// short reads a folder that lies in its inode: counts, the parent, and for each name its
+// short reads a directory that lies in its inode: counts, the parent, and for each name its
 // length, an offset, itself, a type, and an inode's number of 4 or 8 bytes.
 func (r *Reader) short(b []byte, fn func(string, uint64) bool) error {
 	bad := fmt.Errorf("%w: a damaged directory", ErrFormat)
@@ -90,7 +66,7 @@ func (r *Reader) short(b []byte, fn func(string, uint64) bool) error {
 	return nil
 }
 
-// names reads one block of a folder: an inode's number, a length, a name, a type, all in
+// names reads one block of a directory: an inode's number, a length, a name, a type, all in
 // multiples of 8 bytes; free room begins with 0xffff and its length.
 func (r *Reader) names(b []byte, fn func(string, uint64) bool) (more bool, err error) {
 	bad := fmt.Errorf("%w: a damaged directory", ErrFormat)

@@ -65,8 +65,8 @@ func (o *opened) Entries() (list []tree.Entry, err error) {
 }
 
 func (o *opened) Target() (string, error) {
-	target, _, err := o.r.Link(o.inode)
-	return target, err
+	target, err := o.r.link(o.inode)
+	return string(target), err
 }
 
 func (o *opened) Extents() ([]tree.Extent, error) {
@@ -79,7 +79,6 @@ func (o *opened) Extents() ([]tree.Extent, error) {
 		return nil, err
 	}
 	var list []tree.Extent
-	source := tree.ReadFunc(o.r.readAt)
 	for _, e := range found {
 		if e.unwritten || e.first > math.MaxInt64/uint64(o.r.block) {
 			continue
@@ -88,7 +87,7 @@ func (o *opened) Extents() ([]tree.Extent, error) {
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, tree.Extent{Offset: int64(e.first) * o.r.block, Length: int64(e.count) * o.r.block, Source: source, At: at})
+		list = append(list, tree.Extent{Offset: int64(e.first) * o.r.block, Length: int64(e.count) * o.r.block, Source: o.r.readAt, At: at})
 	}
 	return list, nil
 }

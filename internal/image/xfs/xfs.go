@@ -17,7 +17,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"tandem/internal/image/tree"
 )
@@ -29,10 +28,12 @@ var ErrFormat = errors.New("not a readable XFS file system")
 
 // Reader is an open file system.
 type Reader struct {
-	dev   io.ReaderAt
-	size  int64
-	UUID  [16]byte
-	Label string
+	tree.FS
+	dev    io.ReaderAt
+	readAt tree.ReadFunc
+	size   int64
+	UUID   [16]byte
+	Label  string
 
 	block      int64 // bytes
 	dirBlock   int64 // bytes
@@ -65,6 +66,7 @@ func Open(dev io.ReaderAt, size int64) (*Reader, error) {
 	r := &Reader{dev: dev, size: size, Label: string(bytes.TrimRight(b[108:120], "\x00")), block: int64(be.Uint32(b[4:])), inodeSize: int64(be.Uint16(b[104:])),
 		perGroup: be.Uint32(b[84:]), groups: be.Uint32(b[88:]), groupBits: uint(b[124]), inodeBits: uint(b[123]), root: be.Uint64(b[56:]),
 		v5: version&15 == 5, ftypes: version&v4More != 0 && be.Uint32(b[200:])&v4Types != 0}
+	r.FS, r.readAt = tree.FS{Format: "xfs", Root: r.Top}, tree.Bounded(dev, size, ErrFormat)
 	copy(r.UUID[:], b[32:])
 	if features := be.Uint32(b[216:]); r.v5 {
 		if features&^knownFeatures != 0 {
@@ -80,50 +82,9 @@ func Open(dev io.ReaderAt, size int64) (*Reader, error) {
 	return r, nil
 }
 
-// ReadFile returns the content of a regular file of at most limit bytes.
-func (r *Reader) ReadFile(name string, limit int64) ([]byte, error) {
-	n, err := tree.Lookup(r, name)
-	if err == nil && n.kind() != regular {
-		err = tree.ErrName
-	}
-	var b []byte
-	if err == nil {
-		b, err = r.content(n, limit)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("xfs: read %s: %w", name, err)
-	}
-	return b, nil
-}
-
-// ReadDir lists the names in a folder, sorted.
-func (r *Reader) ReadDir(name string) ([]string, error) {
-	n, err := tree.Lookup(r, name)
-	var list []string
-	if err == nil {
-		err = r.each(n, func(name string, _ uint64) bool {
-			list = append(list, name)
-			return true
-		})
-	}
-	if err != nil {
-		return nil, fmt.Errorf("xfs: list %s: %w", name, err)
-	}
-	slices.Sort(list)
-	return list, nil
-}
-
 // inode is one as it lies on the disk.
 type inode []byte
 
-// Kinds of files, as in all Unixes.
-const (
-	folder  = 0x4000
-	regular = 0x8000
-	link    = 0xA000
-)
-
-func (n inode) kind() uint16  { return be.Uint16(n[2:]) & 0xF000 }
 func (n inode) format() uint8 { return n[5] }
 func (n inode) size() int64   { return int64(be.Uint64(n[56:])) }
 
@@ -151,9 +112,6 @@ func (n inode) extentCount() uint64 {
 	return uint64(be.Uint32(n[76:]))
 }
 
-// Root is the top folder.
-func (r *Reader) Root() (inode, error) { return r.inode(r.root) }
-
 func (r *Reader) inode(number uint64) (inode, error) {
 	place := number & (1<<r.inodeBits - 1)
 	at, err := r.offset(number >> r.inodeBits)
@@ -177,21 +135,4 @@ func (r *Reader) offset(block uint64) (int64, error) {
 		return 0, fmt.Errorf("%w: block %d", ErrFormat, block)
 	}
 	return int64(group*uint64(r.perGroup)+in) * r.block, nil
-}
-
-func (r *Reader) readAt(b []byte, at int64) error {
-	if at < 0 || at > r.size-int64(len(b)) {
-		return fmt.Errorf("%w: a read at offset %d is outside its %d bytes", ErrFormat, at, r.size)
-	}
-	_, err := r.dev.ReadAt(b, at)
-	return err
-}
-
-// Link tells a symbolic link's target.
-func (r *Reader) Link(n inode) (string, bool, error) {
-	if n.kind() != link {
-		return "", false, nil
-	}
-	b, err := r.content(n, maxTarget)
-	return string(b), true, err
 }
