@@ -139,7 +139,7 @@ func screenCommand() *cobra.Command {
 		}
 		conn.Close()
 		fmt.Fprintf(c.OutOrStdout(), "The screen of %s is served at %s. Press Ctrl-C to stop.\nConnect a VNC client, for example: vncviewer %s\n", t.name, ln.Addr(), clientAddress(ln.Addr()))
-		s := vnc.Server{Name: t.name + " (tandem)", Password: password, Dial: t.dial.Patient(t.timeout), Report: func(client net.Addr, err error) {
+		s := vnc.Server{Name: t.name + " (tandem)", Password: password, Dial: t.dial.Retrying(t.timeout), Report: func(client net.Addr, err error) {
 			fmt.Fprintf(c.ErrOrStderr(), "tandem: the VNC client %s was disconnected: %v\n", client, err)
 		}}
 		return s.Serve(c.Context(), ln)

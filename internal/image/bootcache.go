@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"tandem/internal/base/atomicfile"
+	"tandem/internal/base/textfile"
 	"tandem/internal/image/internal/fileio"
 )
 
@@ -77,7 +78,7 @@ func (c BootCache) Put(sum string, r io.Reader) error {
 
 // Files returns the hashes of the boot files that a cached manifest lists, by file name.
 func (c BootCache) Files(manifest string) (map[string]string, error) {
-	text, err := fileio.ReadLimited(c.Path(manifest), 16<<20)
+	text, err := textfile.Read(c.Path(manifest), 16<<20)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +136,7 @@ func ManifestPath(dir string) string { return filepath.Join(dir, ManifestName) }
 
 // ManifestSum returns the SHA-256 of the manifest of the image in dir, which identifies all its boot files.
 func ManifestSum(dir string) (string, error) {
-	text, err := fileio.ReadLimited(ManifestPath(dir), 16<<20)
+	text, err := textfile.Read(ManifestPath(dir), 16<<20)
 	return fmt.Sprintf("%x", sha256.Sum256(text)), err
 }
 

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 
+	"tandem/internal/base/textfile"
 	"tandem/internal/base/unpack"
 	"tandem/internal/image/internal/fileio"
 )
@@ -63,7 +64,7 @@ func IsFirmwareFile(path string) bool {
 
 // ReadFirmware reads the firmware file at a path.
 func ReadFirmware(path string) (*Firmware, error) {
-	b, err := fileio.ReadLimited(path, 2*maxFirmwarePart)
+	b, err := textfile.Read(path, 2*maxFirmwarePart)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"tandem/internal/base/textfile"
 	"tandem/internal/image/internal/fileio"
 )
 
@@ -251,7 +252,7 @@ func distance(a, b string) int {
 
 // ReadManifest reads image.json of a folder.
 func ReadManifest(dir string) (m Manifest, err error) {
-	text, err := fileio.ReadLimited(filepath.Join(dir, ManifestName), 16<<20)
+	text, err := textfile.Read(filepath.Join(dir, ManifestName), 16<<20)
 	if errors.Is(err, os.ErrNotExist) {
 		return m, fmt.Errorf("%s is not an image (it has no %s): make one with tandem image build", dir, ManifestName)
 	}

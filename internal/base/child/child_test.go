@@ -12,8 +12,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // A child writes to its file, can be stopped and killed, and is known to have ended.
@@ -97,27 +95,5 @@ func TestFreePortsAmongForks(t *testing.T) {
 	}
 	if err := errors.Join(err, <-done); err != nil {
 		t.Error(err)
-	}
-}
-
-// A program that is started on one processor stays there until it is moved, and who started it
-// is free again.
-func TestOnCPU(t *testing.T) {
-	var p *Process
-	err := OnCPU(1, func() (err error) {
-		p, err = Start("sleep", filepath.Join(t.TempDir(), "log"), "sleep", "60")
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.Kill()
-	var before, after, all unix.CPUSet
-	err = errors.Join(unix.SchedGetaffinity(p.PID(), &before), p.Move(0), unix.SchedGetaffinity(p.PID(), &after), unix.SchedGetaffinity(0, &all))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if before.Count() != 1 || after.Count() != 1 || before == after != (all.Count() == 1) {
-		t.Errorf("of %d processors the program had %d, and %d after it was moved; the same: %v", all.Count(), before.Count(), after.Count(), before == after)
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp"
 	"github.com/ProtonMail/go-crypto/openpgp/clearsign"
 
+	"tandem/internal/base/textfile"
 	"tandem/internal/image"
 	"tandem/internal/image/deb"
 	"tandem/internal/image/internal/fileio"
@@ -122,7 +123,7 @@ func (a *archive) readRelease(ctx context.Context, suite string) (signed []byte,
 	b := signed
 	if errors.Is(err, errNetwork) {
 		why := err
-		if b, err = fileio.ReadLimited(a.kept(suite), maxRelease); errors.Is(err, os.ErrNotExist) {
+		if b, err = textfile.Read(a.kept(suite), maxRelease); errors.Is(err, os.ErrNotExist) {
 			return nil, fmt.Errorf("%w, and the cache has no index of %s: check the network or name another mirror with --mirror", why, suite)
 		} else if err == nil && !a.offline {
 			a.progress.Note(fmt.Sprintf("%v; using the index in the cache", why))
@@ -145,7 +146,7 @@ func (a *archive) readWhole(ctx context.Context, suite string, why error) (signe
 	note := func() {
 		a.progress.Note(fmt.Sprintf("the mirror is being updated: its index does not match the release of %s; using the release of %s", newest.Get("Date"), a.Release.Get("Date")))
 	}
-	if b, err := fileio.ReadLimited(a.kept(suite), maxRelease); err == nil {
+	if b, err := textfile.Read(a.kept(suite), maxRelease); err == nil {
 		a.Release, err = verifyRelease(b, a.keys, suite, time.Now())
 		if err == nil && a.Release != newest {
 			if text, err = a.readIndex(ctx, suite); err == nil {
@@ -312,7 +313,7 @@ func readKeys(file string) (openpgp.EntityList, error) {
 	b := debianKeys
 	if file != "" {
 		var err error
-		if b, err = fileio.ReadLimited(file, 4<<20); err != nil {
+		if b, err = textfile.Read(file, 4<<20); err != nil {
 			return nil, fmt.Errorf("keyring: %w", err)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"strconv"
 	"strings"
 
+	"tandem/internal/base/textfile"
 	"tandem/internal/image/deb"
-	"tandem/internal/image/internal/fileio"
 )
 
 // MirrorVar names the environment variable that gives a mirror.
@@ -48,7 +48,7 @@ func mirror(given, env, root string) (string, error) {
 // aptSource returns the first archive in apt's configuration that has one of Debian's suites with a suffix, or "".
 func aptSource(root, suffix string) string {
 	for _, file := range sourceFiles(root) {
-		text, err := fileio.ReadLimited(file, 1<<20)
+		text, err := textfile.Read(file, 1<<20)
 		if err != nil {
 			continue // unreadable for this user, or gone: others may serve
 		}
@@ -168,7 +168,7 @@ func archiveURI(s string) string {
 	if !ok {
 		return webURI(s)
 	}
-	text, err := fileio.ReadLimited(path.Clean(list), 1<<20)
+	text, err := textfile.Read(path.Clean(list), 1<<20)
 	if err != nil {
 		return ""
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"tandem/internal/base/textfile"
 	"tandem/internal/image"
 	"tandem/internal/image/internal/fileio"
 )
@@ -73,7 +74,7 @@ func cached(s image.Store, cache string, all bool) (files []string) {
 	}
 	releases := ""
 	for _, r := range glob("release", "*") {
-		text, _ := fileio.ReadLimited(r, 16<<20)
+		text, _ := textfile.Read(r, 16<<20)
 		releases += strings.ToLower(string(text))
 	}
 	for _, f := range slices.Concat(glob("deb", "*"), glob("unpacked", "*")) {

@@ -19,6 +19,7 @@ import (
 
 	"tandem/internal/base/sparse"
 	"tandem/internal/base/steady"
+	"tandem/internal/base/textfile"
 	"tandem/internal/image/ext4"
 	"tandem/internal/image/internal/fileio"
 )
@@ -42,7 +43,7 @@ func (localFiles) Stat(_ context.Context, paths ...string) ([]Info, error) {
 }
 
 func (localFiles) ReadFile(_ context.Context, path string) ([]byte, error) {
-	text, err := fileio.ReadLimited(path, maxText)
+	text, err := textfile.Read(path, maxText)
 	return text, fileio.Why(err)
 }
 

@@ -29,9 +29,9 @@ import (
 	"tandem/internal/machine/event"
 )
 
-// patience is how long a test waits for what must come. Nothing passes or fails
+// testTimeout is how long a test waits for what must come. Nothing passes or fails
 // by how long it took.
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
 var (
 	guestMAC = vswitch.MAC{0x52, 0x54, 0, 0, 0, 1}
@@ -199,7 +199,7 @@ func (g *guest) ask(kind byte, want netip.Addr) netip.Addr {
 	select {
 	case b := <-g.dhcp:
 		return netip.AddrFrom4([4]byte(b[dhcpYiaddr:]))
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		g.t.Fatal("no reply to DHCP")
 	}
 	return netip.Addr{}
@@ -262,7 +262,7 @@ func serveEcho(l net.Listener) {
 
 // dial opens a TCP connection from the guest.
 func (g *guest) dial(a netip.AddrPort) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	return gonet.DialContextTCP(ctx, g.stack, tcpip.FullAddress{NIC: nic, Addr: a.Addr(), Port: a.Port()}, ipv4.ProtocolNumber)
 }
@@ -318,7 +318,7 @@ func primary(epoch event.Epoch) Hello {
 // waitStale waits until a port has been told that it was replaced.
 func waitStale(t *testing.T, p *Port, woken <-chan struct{}) {
 	t.Helper()
-	end := time.After(patience)
+	end := time.After(testTimeout)
 	for p.Err() == nil {
 		select {
 		case <-woken:
@@ -334,7 +334,7 @@ func waitStale(t *testing.T, p *Port, woken <-chan struct{}) {
 // exchange sends a message and wants it back.
 func exchange(t *testing.T, c net.Conn, message []byte) {
 	t.Helper()
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	wrote := make(chan error, 1)
 	go func() {
 		_, err := c.Write(message)
@@ -342,7 +342,7 @@ func exchange(t *testing.T, c net.Conn, message []byte) {
 	}()
 	got := make([]byte, len(message))
 	for part := range slices.Chunk(got, 1<<20) { // a slow host may take its time, as long as it gets on
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		if _, err := io.ReadFull(c, part); err != nil {
 			t.Fatalf("echo: %v", err)
 		}

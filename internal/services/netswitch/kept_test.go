@@ -37,7 +37,7 @@ func plugStation(t *testing.T, s *testSwitch, h Hello) *station {
 // take waits for n frames and returns what they say.
 func (s *station) take(n int) (texts []string) {
 	s.t.Helper()
-	for end := time.After(patience); len(texts) < n; {
+	for end := time.After(testTimeout); len(texts) < n; {
 		if f, ok := s.Recv(); ok {
 			texts = append(texts, string(f.Data[14:]))
 			continue
@@ -178,7 +178,7 @@ func (s *testSwitch) portOf(vm string) *serverPort {
 	return nil
 }
 
-// A connection that breaks and comes back counts anew, and what is told then is of
+// A connection that breaks and comes back counts again, and what is told then is of
 // the new one.
 func TestKeptReconnect(t *testing.T) {
 	s := unixSwitch(t, Config{})

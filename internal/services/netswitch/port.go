@@ -71,20 +71,14 @@ func Dial(addr string, hello Hello, wake func()) (*Port, error) {
 	if err != nil {
 		return nil, fmt.Errorf("switch %s: %w", addr, err)
 	}
-	return DialWith(addr, dial, hello, wake)
-}
-
-// DialWith is Dial with a connection of the caller's making, such as TLS. name
-// is for errors.
-func DialWith(name string, dial Dialer, hello Hello, wake func()) (*Port, error) {
 	if len(hello.VM) == 0 || len(hello.VM) > vswitch.MaxVMID {
-		return nil, fmt.Errorf("switch %s: the VM id is %d bytes long: give 1 to %d", name, len(hello.VM), vswitch.MaxVMID)
+		return nil, fmt.Errorf("switch %s: the VM id is %d bytes long: give 1 to %d", addr, len(hello.VM), vswitch.MaxVMID)
 	}
 	if hello.Epoch == 0 {
 		hello = hello.alone()
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Port{name: name, dial: dial, wake: wake, hello: hello, cancel: cancel, done: make(chan struct{})}
+	p := &Port{name: addr, dial: dial, wake: wake, hello: hello, cancel: cancel, done: make(chan struct{})}
 	c, err := p.connect(ctx)
 	if err != nil {
 		cancel()

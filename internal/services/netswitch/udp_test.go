@@ -19,7 +19,7 @@ func listenUDP(t *testing.T, addr string) *net.UDPConn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -37,7 +37,7 @@ func TestUDPMapping(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer guest.Close()
-	_ = guest.SetDeadline(time.Now().Add(patience))
+	_ = guest.SetDeadline(time.Now().Add(testTimeout))
 
 	var seen []string
 	b := make([]byte, 100)

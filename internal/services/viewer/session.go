@@ -33,10 +33,10 @@ const (
 	flushTime = 5 * time.Second
 )
 
-// Patient returns a Dial that keeps trying for a time, which should be longer than a failover takes.
-func (dial Dial) Patient(patience time.Duration) Dial {
+// Retrying returns a Dial that keeps trying for a time, which should be longer than a failover takes.
+func (dial Dial) Retrying(limit time.Duration) Dial {
 	return func(ctx context.Context) (net.Conn, error) {
-		for end := time.Now().Add(patience); ; {
+		for end := time.Now().Add(limit); ; {
 			conn, err := dial(ctx)
 			if err == nil || time.Now().After(end) {
 				return conn, err

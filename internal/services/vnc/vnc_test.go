@@ -167,7 +167,7 @@ func TestFailover(t *testing.T) {
 	primary.Store(first)
 	reported := make(chan error, 1)
 	find := viewer.Dial(func(ctx context.Context) (net.Conn, error) { return primary.Load().Dial(ctx) })
-	v := vnctest.Connect(t, dial(t, &Server{Dial: find.Patient(200 * time.Millisecond), Report: func(_ net.Addr, err error) { reported <- err }}))
+	v := vnctest.Connect(t, dial(t, &Server{Dial: find.Retrying(200 * time.Millisecond), Report: func(_ net.Addr, err error) { reported <- err }}))
 	v.Update(false)
 	v.Key(0xffe3, true)
 	first.Expect(t, down(0x1d))

@@ -38,6 +38,7 @@ import (
 	"tandem/internal/base/child"
 	"tandem/internal/cli/stage"
 	"tandem/internal/image"
+	"tandem/test/bench/pin"
 	"tandem/test/bench/results"
 )
 
@@ -269,13 +270,13 @@ func measure(ctx context.Context, o options, g *stage.Guest, network, mode strin
 // start runs the copies, each on a processor of its own, until the guests answer.
 func (w *world) start(ctx context.Context, mode string) error {
 	vms := []string{first}
-	err := child.OnCPU(0, func() (err error) { w.primary, err = w.Primary(first); return err })
+	err := pin.OnCPU(0, func() (err error) { w.primary, err = w.Primary(first); return err })
 	if err == nil && mode == paired {
-		err = child.OnCPU(1, func() error { _, err := w.Backup(w.primary); return err })
+		err = pin.OnCPU(1, func() error { _, err := w.Backup(w.primary); return err })
 	}
 	if err == nil && w.hasSecond(mode) {
 		vms = append(vms, second)
-		err = child.OnCPU(1, func() error { _, err := w.Primary(second); return err })
+		err = pin.OnCPU(1, func() error { _, err := w.Primary(second); return err })
 	}
 	if err != nil {
 		return err

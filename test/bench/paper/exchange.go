@@ -5,6 +5,8 @@ package paper
 import (
 	"context"
 	"errors"
+
+	"tandem/test/bench/pin"
 )
 
 // exchange has both copies of a world change processors again and again until end is called.
@@ -31,7 +33,7 @@ func (w *world) exchange(ctx context.Context) (end func() error) {
 
 func (w *world) move(turn int) (err error) {
 	for i, c := range w.copies() {
-		err = errors.Join(err, c.Move((turn+i)%2))
+		err = errors.Join(err, pin.Move(c.PID(), (turn+i)%2))
 	}
 	return err
 }

@@ -39,6 +39,7 @@ import (
 	"tandem/internal/cli/stage"
 	"tandem/internal/host/control"
 	"tandem/internal/image"
+	"tandem/test/bench/pin"
 	"tandem/test/bench/results"
 )
 
@@ -307,14 +308,14 @@ func (w *world) start(ctx context.Context, s *stage.Stage) (err error) {
 	if w.mode == against {
 		s.Tandem = w.o.against
 	}
-	err = child.OnCPU(0, func() (err error) {
+	err = pin.OnCPU(0, func() (err error) {
 		w.primary, err = s.Primary(vm)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	err = child.OnCPU(1, func() (err error) {
+	err = pin.OnCPU(1, func() (err error) {
 		switch {
 		case w.mode != alone:
 			w.backup, err = s.Backup(w.primary)

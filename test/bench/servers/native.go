@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"tandem/internal/base/child"
+	"tandem/test/bench/pin"
 )
 
 // nativeEngine runs a server in the chroot, pinned to one core.
@@ -23,7 +24,7 @@ func (n *nativeEngine) host() string { return "127.0.0.1" }
 
 func (n *nativeEngine) start(_ context.Context, server string, ended func(error)) error {
 	log := filepath.Join(n.dir, server+".log")
-	return child.OnCPU(0, func() error {
+	return pin.OnCPU(0, func() error {
 		p, err := child.Start(server, log, "chroot", string(n.root), "/usr/bin/env", "-i", "/bin/sh", "-c", serveScript, "serve.sh", server)
 		if err != nil {
 			return err
