@@ -8,15 +8,15 @@ import (
 	"slices"
 	"time"
 
-	"tandem/internal/cluster/wiring"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/host/control"
 	"tandem/internal/host/nic"
 	"tandem/test/machines"
 )
 
-// Wiring implements machines.Router.
-func (s *simulation) Wiring(m *machines.Machine, _ netip.Addr) wiring.State {
-	return wiring.State{Uplink: "eth0", OnLink: true, Primary: indexOf(m) == s.primary}
+// DataPath implements machines.Router.
+func (s *simulation) DataPath(m *machines.Machine, _ netip.Addr) datapath.State {
+	return datapath.State{Uplink: "eth0", OnLink: true, Primary: indexOf(m) == s.primary}
 }
 
 // carriesProbe reports whether a question that would reach a bridged guest also reaches a routed one. From another

@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"tandem/client"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/route"
 )
 
@@ -59,7 +59,7 @@ func (d *Doctor) routed(ctx context.Context) (grade, found, remedy string) {
 func checkKernel() (fs findings) {
 	if os.Geteuid() != 0 {
 		fs.add(gradeSkipped, "", "only root can check whether this host could connect one")
-	} else if err := wiring.CheckKernel(); err != nil {
+	} else if err := datapath.CheckKernel(); err != nil {
 		fs.add(gradeWarning, "a bridge or a tandem switch does not need that", "this host could not connect one: %v", err)
 	}
 	return fs
@@ -80,13 +80,13 @@ type routedFacts struct {
 
 func observeRouted(ctx context.Context, network route.Network, host string, v client.VMInfo, ip netip.Addr) routedFacts {
 	uplink, onLink := network.Uplink(ip)
-	f := routedFacts{ip: ip, uplink: uplink.Name, onLink: onLink, own: route.IsOwn(ip), earlier: wiring.EarlierFilter(uplink.Index), off: !runs(v)}
+	f := routedFacts{ip: ip, uplink: uplink.Name, onLink: onLink, own: route.IsOwn(ip), earlier: datapath.EarlierFilter(uplink.Index), off: !runs(v)}
 	for _, c := range v.Health {
 		if c.Kind == client.KindUplink && c.Host == host && c.State == client.Down {
 			f.troubles = appendNew(f.troubles, c.Detail)
 		}
 	}
-	if err := wiring.CheckAddress(network, ip); err != nil {
+	if err := datapath.CheckAddress(network, ip); err != nil {
 		f.troubles = appendNew(f.troubles, err.Error())
 	}
 	if !f.off && !f.own {

@@ -166,8 +166,8 @@ func AddressesThrough(s *registry.Snapshot, host string, now time.Time) (list []
 
 func isAcceptedByOperator(c client.Condition) bool { return c.Muted != nil && condition.Accepted(c) }
 
-// entranceNeeds says which addresses keep a server from being switched off, after the primaries have left it.
-func (sv Survey) entranceNeeds(host string) (needs string) {
+// ingressNeeds says which addresses keep a server from being switched off, after the primaries have left it.
+func (sv Survey) ingressNeeds(host string) (needs string) {
 	for _, a := range AddressesThrough(sv.snapshot, host, sv.now) {
 		if sv.snapshot.Claims[a.VM].Node != host {
 			needs = client.Joined(needs, fmt.Sprintf("the address %v of %s may still arrive through it", a.Address, a.VM))

@@ -110,7 +110,7 @@ func (sv Survey) Maintenance(h client.Node, voters []string) (state client.Maint
 	if needs == "" && observe.IsEvacuating(s, h.Name) {
 		needs = "its disks and snapshots are being copied"
 	}
-	needs = client.Joined(needs, sv.entranceNeeds(h.Name))
+	needs = client.Joined(needs, sv.ingressNeeds(h.Name))
 	if sv.isNeededForQuorum(h, voters) {
 		needs = client.Joined(needs, "etcd would lose its quorum without it")
 	}

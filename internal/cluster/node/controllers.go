@@ -92,7 +92,7 @@ func (n *Node) newControllers() *controllers {
 	if n.local.Witness {
 		return cs
 	}
-	cs.ends = append(cs.ends, n.entrance.End)
+	cs.ends = append(cs.ends, n.ingress.End)
 	if n.local.CheckCommand != "" {
 		cs.rows = append(cs.rows, controller.Table{{Name: "check command", Every: health.CommandEvery, Pass: observing(n.health.RunCommand)}}...)
 	}
@@ -100,12 +100,12 @@ func (n *Node) newControllers() *controllers {
 		{Name: "lease", Every: second, Pass: cs.connected(cs.renew)},
 		{Name: "report", Wakes: on(&cs.found), Every: second, Vital: true, Pass: cs.connected(cs.report)},
 		{Name: "replicas", Wakes: on(&n.local.Kicks), Every: tick, Vital: true, Pass: cs.keepReplicas},
-		{Name: "entrance", Wakes: on(changed, &n.entrance.Changed), Every: second, Pass: n.entrance.Keep},
+		{Name: "entrance", Wakes: on(changed, &n.ingress.Changed), Every: second, Pass: n.ingress.Keep},
 		{Name: "tie-breaker", Wakes: on(changed, &n.local.Kicks, &n.ties.Due), Every: second, Pass: n.ties.Keep},
 		{Name: "waiting backups", Every: second, Pass: n.forks.WatchBackups},
 		{Name: "pulses", Every: evidence.PulseEvery, Pass: observing(n.evidence.SendPulses)},
 		{Name: "pulses through switches", Every: 2 * evidence.PulseEvery, Pass: observing(n.evidence.PulseThroughSwitches)},
-		{Name: "pulse addresses", Wakes: on(changed, &n.entrance.Changed), Every: 10 * second, Pass: cs.viewing(n.evidence.ReportAddresses)},
+		{Name: "pulse addresses", Wakes: on(changed, &n.ingress.Changed), Every: 10 * second, Pass: cs.viewing(n.evidence.ReportAddresses)},
 		{Name: "fence device", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.fences.Rehearse))},
 		{Name: "address agents", Wakes: on(changed, &cs.polled, &n.addresses.Due), Every: second, Pass: cs.keepAddresses},
 		{Name: "samples", Wakes: on(&cs.polled), Every: rarely, Pass: observing(func(context.Context) { n.sampler.Sample(time.Now()) })},

@@ -59,13 +59,13 @@ import (
 	"tandem/internal/cluster/node/auditing"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/disks"
-	"tandem/internal/cluster/node/entrance"
 	"tandem/internal/cluster/node/evidence"
 	"tandem/internal/cluster/node/fencing"
 	"tandem/internal/cluster/node/forkcontroller"
 	"tandem/internal/cluster/node/hardware"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/hosts"
+	"tandem/internal/cluster/node/ingress"
 	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/member"
@@ -96,7 +96,7 @@ type Node struct {
 	cache     *bootfiles.Cache
 	finder    *bootfiles.Finder
 	table     *processes.Table
-	entrance  *entrance.Entrance
+	ingress   *ingress.Ingress
 	evidence  *evidence.Collector
 	executor  *processes.Executor
 	planner   *planner.Planner
@@ -156,7 +156,7 @@ func New(opt local.Options) (*Node, error) {
 	n.cache = bootfiles.NewCache(lh, rc, ps, n.tasks)
 	n.finder = bootfiles.NewFinder(lh, rc, ps, n.cache)
 	n.table = processes.NewTable(lh, rc, n.cache, n.health)
-	n.entrance = entrance.New(lh, rc, ps, n.health, n.table)
+	n.ingress = ingress.New(lh, rc, ps, n.health, n.table)
 	n.evidence = evidence.NewCollector(lh, rc, n.health, n.table)
 	n.planner = planner.NewPlanner(lh, rc, n.health)
 	n.mover = planner.NewMover(n.planner, n.tasks)

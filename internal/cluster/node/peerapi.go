@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/entrance"
+	"tandem/internal/cluster/node/ingress"
 	"tandem/internal/cluster/node/peers"
 )
 
@@ -47,7 +47,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"POST vms/{name}/verify-idle":                api.Answer(api.NamedWithBody(n.storage.VerifyIdle)),
 		"GET vms/{name}/archive":                     api.Answer(api.NamedWithQuery(n.archives.Timeline)),
 		"POST archives/{name}/confirm":               api.Answer(retrying(api.NamedWithBody(n.archives.Confirm))),
-		"GET " + entrance.PeerRoute:                  n.entrance.Serve,
+		"GET " + ingress.PeerRoute:                   n.ingress.Serve,
 		"GET samples":                                api.Answer(api.WithQuery(n.sampler.LocalSamples)),
 		"GET snapshots":                              api.Answer(api.Plain(n.catalog.InventoryForPeer)),
 		"GET vms/{name}/snapshots/{snapshot}/stream": n.transfer.ServeSnapshotStream,

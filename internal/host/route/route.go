@@ -5,12 +5,12 @@
 //
 //	network ── uplink ══ filter ══ tap ── gateway ── guest        the primary's server
 //	                       ║
-//	                      door ── daemon ┄┄ tunnel ┄┄ daemon ── door ══ filter ══ uplink        any other server
+//	                    endpoint ── daemon ┄┄ tunnel ┄┄ daemon ── endpoint ══ filter ══ uplink        any other server
 //
 // The gateway is part of the replica, and is all that the guest sees of the network: it answers ARP, neighbour discovery, DHCP
 // and DNS, and passes IP packets on unchanged. It keeps no state that a connection needs, so the next primary's gateway can start
-// empty. The daemon installs the filters (package wiring) and runs the tunnel (package entrance), which it reaches through a tap
-// called the door.
+// empty. The daemon installs the filters (package datapath) and runs the tunnel (package ingress), which it reaches through a tap
+// called the tunnel endpoint.
 //
 // Only the primary's tap has a carrier, and the filters deliver to the tap that has one. So a failover needs no daemon and no
 // privileges.
@@ -76,7 +76,7 @@ func MarkOf(mac vswitch.MAC) (Mark, bool) {
 	return m, m.MAC() == mac
 }
 
-// GatewayMAC is the address of the guest's gateway, and of each tap and door.
+// GatewayMAC is the address of the guest's gateway, and of each tap and tunnel endpoint.
 var GatewayMAC = Mark{}.MAC()
 
 // gateway6 is the IPv6 address of the guest's gateway.

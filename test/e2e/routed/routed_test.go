@@ -158,7 +158,7 @@ func TestTwoRoutedVMs(t *testing.T) {
 
 // Where the network checks source addresses and keeps delivering to the old server, that server passes the packets on in both
 // directions. It neither resets a connection nor sends an ICMP error, even if it forwards packets and has the address itself.
-func TestEntrance(t *testing.T) {
+func TestIngress(t *testing.T) {
 	t.Parallel()
 	l := lab.NewSubnets(t)
 	l.Batch(lab.World, "route add 10.98.0.50 via "+l.SubnetAddress("a"), "route add fd98::50 via fd99:1::2")
@@ -175,17 +175,17 @@ func TestEntrance(t *testing.T) {
 	c.move("b", "10.98.0.50", "fd98::50")
 	l.Console("a", "neighbour").Ask("ping -c 1 -s 1472 10.98.0.50 && echo reached=$?", "reached=0") // the network would not send that back
 	if lab.Greet(l.DialFrom("a", "10.98.0.50:6379")) == nil {
-		t.Error("the entrance itself does not reach the guest")
+		t.Error("the ingress itself does not reach the guest")
 	}
 
 	l.Batch("a", "addr add 10.98.0.50/32 dev eth0")
 	l.Must(syscall.Kill(l.Daemon("a"), syscall.SIGKILL))
 	if _, err := l.Dial("10.98.0.50:6379"); !os.IsTimeout(err) {
-		t.Errorf("without its daemon, the entrance answers with %v", err)
+		t.Errorf("without its daemon, the ingress answers with %v", err)
 	}
 	l.Batch("a", "addr del 10.98.0.50/32 dev eth0")
 	l.StartDaemon("a")
-	c.goOn("after the restart of the entrance's daemon")
+	c.goOn("after the restart of the ingress's daemon")
 	c.end()
 }
 

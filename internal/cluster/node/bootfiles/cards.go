@@ -9,10 +9,10 @@ import (
 	"slices"
 
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/route"
 )
@@ -34,7 +34,7 @@ func (good goodBridges) problem(devices system.Devices, cards []nic.Card) string
 }
 
 // vetRoute examines a routed card on this host. The records know only the addresses of the cluster's own networks.
-func (bf *Finder) vetRoute(cards []nic.Card) wiring.Opinion {
+func (bf *Finder) vetRoute(cards []nic.Card) datapath.Opinion {
 	var machines []netip.Addr
 	for _, h := range bf.records.Last().Nodes {
 		if ip, err := netip.ParseAddr(h.Address); err == nil {
@@ -46,7 +46,7 @@ func (bf *Finder) vetRoute(cards []nic.Card) wiring.Opinion {
 			return bf.local.System.VetRoute(card, machines)
 		}
 	}
-	return wiring.Opinion{}
+	return datapath.Opinion{}
 }
 
 // judgeRoute refuses a routed card that would do harm, and warns of one that may not work.

@@ -18,12 +18,12 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/bootload"
 	"tandem/internal/host/nic"
 	"tandem/internal/image"
@@ -115,7 +115,7 @@ type found struct {
 type Finding struct {
 	Items  map[string]found `json:"items"`            // by kind
 	Bridge string           `json:"bridge,omitempty"` // why the VM's bridge can't be used
-	Route  wiring.Opinion   `json:"route,omitzero"`   // of the VM's routed card
+	Route  datapath.Opinion `json:"route,omitzero"`   // of the VM's routed card
 
 	host string
 	err  error // why the host did not answer

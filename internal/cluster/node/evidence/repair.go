@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/observe"
-	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/control"
 	"tandem/internal/host/tap"
 )
@@ -52,7 +52,7 @@ func (ec *Collector) repair(ctx context.Context, replicas []processes.Replica, n
 				ec.repairTap(ctx, p, cfg, now)
 			}
 		}
-		if cfg, routed := v.Spec.Route(); routed && p.Status.State == control.Replaying && errors.Is(ec.health.Wiring(cfg.Addresses[0]).Trouble, wiring.ErrTapLost) {
+		if cfg, routed := v.Spec.Route(); routed && p.Status.State == control.Replaying && errors.Is(ec.health.DataPath(cfg.Addresses[0]).Trouble, datapath.ErrTapLost) {
 			ec.replace(ctx, p, "its tap device "+cfg.Device()+" was deleted", now)
 		}
 		primaryElsewhere := ec.records.Trouble() == nil && v.Primary != nil && v.Primary.Node != ec.records.Self()

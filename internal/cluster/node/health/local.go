@@ -11,22 +11,22 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/canary"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/uplink"
-	"tandem/internal/cluster/wiring"
 )
 
 // localChecks checks this host's own bridges, uplinks and drives. No check blocks.
 type localChecks struct {
-	devices system.Devices
-	lan     uplink.Config
-	disks   string                        // the directory
-	bridges map[string]system.BridgeWatch // by device, also of the uplinks of routed cards
-	wiring  func(netip.Addr) wiring.State
-	drives  canary.Dirs
-	command *commandCheck // nil if the server has none
+	devices  system.Devices
+	lan      uplink.Config
+	disks    string                        // the directory
+	bridges  map[string]system.BridgeWatch // by device, also of the uplinks of routed cards
+	dataPath func(netip.Addr) datapath.State
+	drives   canary.Dirs
+	command  *commandCheck // nil if the server has none
 }
 
 // run checks what the VMs of a view use.
@@ -45,7 +45,7 @@ func (l *localChecks) run(ch *checker, v *judge.View, now time.Time) {
 			err = checkDevice(t.Name)
 		case client.KindUplink:
 			ip, _ := netip.ParseAddr(t.Address) // the text was made from a valid address
-			switch state := l.wiring(ip); {
+			switch state := l.dataPath(ip); {
 			case state.Trouble != nil:
 				err = state.Trouble
 			case state.Private: // the tunnel has its own tests
@@ -99,20 +99,20 @@ func (l *localChecks) checkDevice(ch *checker, v *judge.View, device string, now
 
 // UplinkAnswered returns when a machine has last answered through the uplink of a routed address. It is zero if none ever has.
 func (hm *Monitor) UplinkAnswered(ip netip.Addr) (at time.Time, watched bool) {
-	noted, _ := hm.answered.Load(hm.Wiring(ip).Uplink)
+	noted, _ := hm.answered.Load(hm.DataPath(ip).Uplink)
 	at, watched = noted.(time.Time)
 	return at, watched
 }
 
-// SetWiring stores the state of each routed address on this server.
-func (hm *Monitor) SetWiring(states map[netip.Addr]wiring.State) { hm.wired.Store(&states) }
+// SetDataPath stores the state of each routed address on this server.
+func (hm *Monitor) SetDataPath(states map[netip.Addr]datapath.State) { hm.wired.Store(&states) }
 
-// Wiring returns the state of a routed address on this server, which is zero before it is wired.
-func (hm *Monitor) Wiring(ip netip.Addr) wiring.State {
+// DataPath returns the state of a routed address on this server, which is zero before its filters and routes are set up.
+func (hm *Monitor) DataPath(ip netip.Addr) datapath.State {
 	if states := hm.wired.Load(); states != nil {
 		return (*states)[ip]
 	}
-	return wiring.State{}
+	return datapath.State{}
 }
 
 func (l *localChecks) close() {

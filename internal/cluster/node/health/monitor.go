@@ -27,6 +27,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
@@ -34,7 +35,6 @@ import (
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/control"
 )
 
@@ -62,7 +62,7 @@ type Monitor struct {
 	full    sync.Map                        // by machine: when it last said that its drive is full
 	lossy   atomic.Pointer[map[string]bool] // see registry.Report
 	narrow  atomic.Pointer[map[string]bool]
-	wired   atomic.Pointer[map[netip.Addr]wiring.State]
+	wired   atomic.Pointer[map[netip.Addr]datapath.State]
 }
 
 // NewMonitor connects a Monitor to the parts that it uses.
@@ -198,7 +198,7 @@ func (hm *Monitor) ProtectedHere(vm string, status control.Status) bool {
 
 // NewChecks returns the pass that starts a server's checks, and a function that closes their sockets after the last pass.
 func (hm *Monitor) NewChecks() (pass func(context.Context), end func()) {
-	own := &localChecks{devices: hm.local.System, lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]system.BridgeWatch{}, wiring: hm.Wiring}
+	own := &localChecks{devices: hm.local.System, lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]system.BridgeWatch{}, dataPath: hm.DataPath}
 	if hm.local.CheckCommand != "" {
 		own.command = &hm.command
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/ocf"
-	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/route"
 )
 
@@ -18,15 +18,15 @@ import (
 func (Linux) CallAgent(ctx context.Context, c ocf.Call) error { return ocf.Run(ctx, c) }
 
 // VetRoute implements Devices.
-func (Linux) VetRoute(c route.Config, machines []netip.Addr) wiring.Opinion {
-	return wiring.Vet(c, machines)
+func (Linux) VetRoute(c route.Config, machines []netip.Addr) datapath.Opinion {
+	return datapath.Vet(c, machines)
 }
 
 // DropAddress implements Devices.
 func (Linux) DropAddress(address netip.Addr) error {
 	network, err := route.Survey()
 	if err == nil {
-		err = wiring.CheckAddress(network, address)
+		err = datapath.CheckAddress(network, address)
 	}
 	if err != nil {
 		return err

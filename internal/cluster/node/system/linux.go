@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/client"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/deliver"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/fence"
@@ -28,7 +29,6 @@ import (
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/uplink"
-	"tandem/internal/cluster/wiring"
 	"tandem/internal/host"
 	"tandem/internal/host/tap"
 )
@@ -99,7 +99,7 @@ func (Linux) WatchBridge(name string, cfg uplink.Config) BridgeWatch { return up
 func (Linux) CheckBridge(cfg tap.Config) error                       { return tap.CheckBridge(cfg) }
 func (Linux) RestoreTap(cfg tap.Config) ([]string, error)            { return tap.Restore(cfg) }
 
-func (Linux) Wire(changed func()) Wiring { return wiring.New(changed) }
+func (Linux) OpenDataPath(changed func()) DataPath { return datapath.New(changed) }
 
 func (Linux) Start(cmd *exec.Cmd, ended func()) (int, error) {
 	if err := cmd.Start(); err != nil {

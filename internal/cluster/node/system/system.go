@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/fence"
 	"tandem/internal/cluster/lan"
@@ -24,7 +25,6 @@ import (
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/uplink"
-	"tandem/internal/cluster/wiring"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
 )
@@ -62,18 +62,18 @@ type Devices interface {
 	WatchBridge(name string, cfg uplink.Config) BridgeWatch
 	CheckBridge(tap.Config) error
 	RestoreTap(tap.Config) (lost []string, err error)
-	// VetRoute is wiring.Vet.
-	VetRoute(c route.Config, machines []netip.Addr) wiring.Opinion
+	// VetRoute is datapath.Vet.
+	VetRoute(c route.Config, machines []netip.Addr) datapath.Opinion
 	// DropAddress removes an address from all interfaces that have it.
 	DropAddress(netip.Addr) error
-	// Wire is wiring.New.
-	Wire(changed func()) Wiring
+	// Wire is datapath.New.
+	OpenDataPath(changed func()) DataPath
 }
 
-// Wiring is a wiring.Server. Read and Write pass one frame through its door.
-type Wiring interface {
+// DataPath is a datapath.Server. Read and Write pass one frame through its tunnel endpoint.
+type DataPath interface {
 	io.ReadWriter
-	Keep([]wiring.Card, wiring.Cluster) (map[netip.Addr]wiring.State, error)
+	Keep([]datapath.Card, datapath.Cluster) (map[netip.Addr]datapath.State, error)
 	Beacon(ip netip.Addr, uplink string)
 	Close()
 }

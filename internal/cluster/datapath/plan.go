@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package wiring
+package datapath
 
 import (
 	"cmp"
@@ -14,14 +14,14 @@ import (
 	"tandem/internal/host/rtnl"
 )
 
-// plan is the wiring that a server's network and the cluster's cards call for.
+// plan is the data path that a server's network and the cluster's cards call for.
 type plan struct {
-	network route.Network
-	door    route.Device
-	self    netip.Addr // from which this server talks to private guests
-	guests  []guest
-	refused map[netip.Addr]error // addresses that this server needs itself
-	uplinks []route.Device
+	network  route.Network
+	endpoint route.Device
+	self     netip.Addr // from which this server talks to private guests
+	guests   []guest
+	refused  map[netip.Addr]error // addresses that this server needs itself
+	uplinks  []route.Device
 }
 
 // guest is one address of a card.
@@ -51,7 +51,7 @@ func newGuest(network route.Network, c Card, ip netip.Addr) guest {
 }
 
 func newPlan(network route.Network, cards []Card, cluster Cluster) plan {
-	p := plan{network: network, door: network.Named(doorName), self: cluster.Self.Address(), refused: map[netip.Addr]error{}}
+	p := plan{network: network, endpoint: network.Named(endpointName), self: cluster.Self.Address(), refused: map[netip.Addr]error{}}
 	for _, c := range cards {
 		for _, ip := range c.Addresses {
 			if err := checkRange(network, c.Range(ip)); err != nil {
@@ -226,8 +226,8 @@ func (p plan) routes() (list []entry) {
 		if g.tap.Up && g.tap.Carrier && !g.Stuck {
 			list = append(list, entry{place: place{g.net, g.tap.Index, Table, primaryMetric}})
 		}
-		if g.Announced && p.door.Up {
-			list = append(list, entry{place: place{g.net, p.door.Index, Table, entranceMetric}})
+		if g.Announced && p.endpoint.Up {
+			list = append(list, entry{place: place{g.net, p.endpoint.Index, Table, ingressMetric}})
 		}
 	}
 	return list
@@ -240,7 +240,7 @@ func (p plan) states(common error, devices map[int]error, routes map[netip.Prefi
 		all[ip] = State{Trouble: err}
 	}
 	for _, g := range p.guests {
-		all[g.ip] = State{Uplink: g.lan.Name, OnLink: g.onLink, Primary: g.tap.Carrier, Private: g.Private, Trouble: cmp.Or(common, g.trouble(), devices[g.lan.Index], devices[g.tap.Index], devices[p.door.Index], routes[g.net])}
+		all[g.ip] = State{Uplink: g.lan.Name, OnLink: g.onLink, Primary: g.tap.Carrier, Private: g.Private, Trouble: cmp.Or(common, g.trouble(), devices[g.lan.Index], devices[g.tap.Index], devices[p.endpoint.Index], routes[g.net])}
 	}
 	return all
 }

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package wiring connects the taps of routed cards with a server's network. The package comment of host/route has a diagram.
+// Package datapath connects the taps of routed cards with a server's network. The package comment of host/route has a diagram.
 //
-// It attaches small eBPF programs (programs.go) to the uplinks, the taps and the door (door.go). They take a guest's
+// It attaches small eBPF programs (programs.go) to the uplinks, the taps and the tunnel endpoint (endpoint.go). They take a guest's
 // packets before the server's IP stack sees them, and hand its answers straight to the next hop. So the server forwards
 // nothing, tracks no connection, and never answers for a guest with a reset or an ICMP error. None of its settings change.
 //
 // The programs hold no state. They are made from the server's devices and routes (plan.go), and are replaced when those change.
 // They outlive the daemon, and they keep dropping a guest's packets while there is nobody to take them.
-package wiring
+package datapath
 
 import (
 	"cmp"
@@ -41,7 +41,7 @@ type Card struct {
 	Announced bool // this server can pass its packets on, so a routing daemon may announce its address
 }
 
-// Cluster is what the wiring needs to know of the servers.
+// Cluster is what the data path needs to know of the servers.
 type Cluster struct {
 	Self   route.ServerID
 	Others [][]netip.Addr // the known addresses of each other server
@@ -64,9 +64,9 @@ const lostTime = 5 * time.Second
 
 // The routes for a routing daemon are in a table of their own, which the server itself does not use.
 const (
-	Table          = 7372
-	primaryMetric  = 100
-	entranceMetric = 200
+	Table         = 7372
+	primaryMetric = 100
+	ingressMetric = 200
 )
 
 const (
@@ -74,9 +74,9 @@ const (
 	filterPrefix   = "tandem-"
 )
 
-// Server is the wiring of this server. One goroutine calls Keep and Close.
+// Server is the data path of this server. One goroutine calls Keep and Close.
 type Server struct {
-	*door
+	*endpoint
 	plan     plan // that filters were made from
 	filters  []filter
 	filtered []int                    // the devices that have a filter of ours
@@ -88,9 +88,9 @@ type Server struct {
 }
 
 // New returns a Server that has changed nothing yet. It calls changed when a device comes, goes, or changes its carrier.
-func New(changed func()) *Server { return &Server{door: newDoor(), changed: changed} }
+func New(changed func()) *Server { return &Server{endpoint: newEndpoint(), changed: changed} }
 
-// Keep brings the wiring in line with the cluster's cards, and returns the state of each address.
+// Keep brings the data path in line with the cluster's cards, and returns the state of each address.
 func (s *Server) Keep(cards []Card, cluster Cluster) (map[netip.Addr]State, error) {
 	if len(cards) == 0 && s.scanned && len(s.filtered) == 0 {
 		return nil, nil
@@ -128,7 +128,7 @@ func (s *Server) findLostTaps(p plan, states map[netip.Addr]State) {
 	s.tapless = tapless
 }
 
-// Close closes the door. The filters stay, so the guests that run here keep their network.
+// Close closes the tunnel endpoint. The filters stay, so the guests that run here keep their network.
 func (s *Server) Close() {
 	s.stopWatching()
 	s.end()
@@ -260,7 +260,7 @@ func load(program asm.Instructions) (*ebpf.Program, error) {
 		ebpf.ProgramOptions{LogDisabled: true})
 }
 
-// prepare makes a tap or the door a device that asks for no neighbours, and whose routes count only while it has a carrier.
+// prepare makes a tap or the tunnel endpoint a device that asks for no neighbours, and whose routes count only while it has a carrier.
 func prepare(d route.Device) error {
 	for _, setting := range []string{"ipv4/conf/%s/ignore_routes_with_linkdown", "ipv6/conf/%s/ignore_routes_with_linkdown"} {
 		if err := os.WriteFile("/proc/sys/net/"+fmt.Sprintf(setting, d.Name), []byte("1"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package entrance
+package ingress
 
 import (
 	"bufio"
@@ -14,7 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/wiring"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
@@ -35,7 +35,7 @@ const (
 	maxQueued = 4 << 20
 )
 
-// senderAt is where a frame of the door has its source MAC address.
+// senderAt is where a frame of the tunnel endpoint has its source MAC address.
 const senderAt = tap.HeaderLen + 6
 
 func setMark(frame []byte, m route.Mark) {
@@ -44,11 +44,11 @@ func setMark(frame []byte, m route.Mark) {
 	copy(frame[senderAt:], mac[:])
 }
 
-// passOn sends the frames that arrive at the door to the servers that need them.
-func (e *Entrance) passOn() {
-	buffer := make([]byte, wiring.MaxFrame)
+// passOn sends the frames that arrive at the tunnel endpoint to the servers that need them.
+func (e *Ingress) passOn() {
+	buffer := make([]byte, datapath.MaxFrame)
 	for {
-		n, err := e.wiring.Read(buffer)
+		n, err := e.dataPath.Read(buffer)
 		if err != nil {
 			return
 		}
@@ -58,7 +58,7 @@ func (e *Entrance) passOn() {
 	}
 }
 
-func (e *Entrance) dispatch(frame []byte, p packet.IP) {
+func (e *Ingress) dispatch(frame []byte, p packet.IP) {
 	all := e.guests.Load()
 	to, forGuest := all.of(p.To)
 	from, _ := all.of(p.From)
@@ -84,9 +84,9 @@ func (e *Entrance) dispatch(frame []byte, p packet.IP) {
 	}
 }
 
-func (e *Entrance) leaveHere(frame []byte) {
+func (e *Ingress) leaveHere(frame []byte) {
 	setMark(frame, route.Mark{})
-	_, _ = e.wiring.Write(frame) // it may be lost like any packet
+	_, _ = e.dataPath.Write(frame) // it may be lost like any packet
 }
 
 // links are the tunnel's ends at this server.
@@ -168,7 +168,7 @@ func (l *links) hear(server string) {
 }
 
 // Serve streams frames to another server, for as long as that server is in the cluster and reads them.
-func (e *Entrance) Serve(w http.ResponseWriter, r *http.Request) {
+func (e *Ingress) Serve(w http.ResponseWriter, r *http.Request) {
 	peer, err := e.peers.Admitted(r.TLS)
 	if err == nil && peer.Witness {
 		err = api.Failf(http.StatusForbidden, "a witness gets no packets of guests")
@@ -207,7 +207,7 @@ type dialer struct {
 	stop    context.CancelFunc
 }
 
-func (e *Entrance) keepDialers(ctx context.Context, others []client.Node) {
+func (e *Ingress) keepDialers(ctx context.Context, others []client.Node) {
 	for server, d := range e.dialers {
 		if !slices.ContainsFunc(others, func(h client.Node) bool { return h.Name == server && h.Join == d.address }) {
 			d.stop()
@@ -232,9 +232,9 @@ func (e *Entrance) keepDialers(ctx context.Context, others []client.Node) {
 	}
 }
 
-// receive writes a server's frames to the door until the connection fails. It reports no error, because the status has its own
+// receive writes a server's frames to the tunnel endpoint until the connection fails. It reports no error, because the status has its own
 // test of the links between servers.
-func (e *Entrance) receive(ctx context.Context, peer client.Node) {
+func (e *Ingress) receive(ctx context.Context, peer client.Node) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	silence := time.AfterFunc(silentTime, cancel)
@@ -244,13 +244,13 @@ func (e *Entrance) receive(ctx context.Context, peer client.Node) {
 		return
 	}
 	defer body.Close()
-	in, buffer := bufio.NewReaderSize(body, 64<<10), make([]byte, wiring.MaxFrame)
+	in, buffer := bufio.NewReaderSize(body, 64<<10), make([]byte, datapath.MaxFrame)
 	for {
 		if _, err := io.ReadFull(in, buffer[:4]); err != nil {
 			return
 		}
 		size := binary.BigEndian.Uint32(buffer)
-		if size > wiring.MaxFrame {
+		if size > datapath.MaxFrame {
 			return
 		}
 		if _, err := io.ReadFull(in, buffer[:size]); err != nil {
@@ -259,13 +259,13 @@ func (e *Entrance) receive(ctx context.Context, peer client.Node) {
 		silence.Reset(silentTime)
 		e.links.hear(peer.Name)
 		if e.isGuestTraffic(buffer[:size]) {
-			_, _ = e.wiring.Write(buffer[:size]) // a packet may be lost
+			_, _ = e.dataPath.Write(buffer[:size]) // a packet may be lost
 		}
 	}
 }
 
 // isGuestTraffic reports whether a frame from another server is for a routed guest, or from one.
-func (e *Entrance) isGuestTraffic(frame []byte) bool {
+func (e *Ingress) isGuestTraffic(frame []byte) bool {
 	p, ok := packet.InFrame(frame[min(len(frame), tap.HeaderLen):])
 	if !ok {
 		return false

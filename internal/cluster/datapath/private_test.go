@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package wiring
+package datapath
 
 import (
 	"net/netip"
@@ -40,19 +40,19 @@ func TestPrivateCard(t *testing.T) {
 	for _, to := range []netip.Addr{container, clientIP, guestIP, remote.Addresses[0], other, self} {
 		s.write(own, ping(gateway, gateway, ip, to))
 	}
-	door := s.server.current(false)
+	endpoint := s.server.current(false)
 	for _, want := range []struct {
 		at       *os.File
 		from, to netip.Addr
-	}{{own, ip, clientIP}, {own, self, ip}, {s.guest, ip, guestIP}, {door, ip, remote.Addresses[0]}, {door, ip, other}} {
+	}{{own, ip, clientIP}, {own, self, ip}, {s.guest, ip, guestIP}, {endpoint, ip, remote.Addresses[0]}, {endpoint, ip, other}} {
 		if p, _ := s.next(want.at); p.From != want.from || p.To != want.to {
 			t.Errorf("a packet from %v to %v came instead of one from %v to %v", p.From, p.To, want.from, want.to)
 		}
 	}
 
 	own.Close()
-	s.write(door, ping(gateway, gateway, ip, clientIP), ping(gateway, gateway, ip, self))
-	if p, _ := s.next(door); p.From != self || p.To != ip {
+	s.write(endpoint, ping(gateway, gateway, ip, clientIP), ping(gateway, gateway, ip, self))
+	if p, _ := s.next(endpoint); p.From != self || p.To != ip {
 		t.Errorf("the server answers a guest elsewhere with %+v", p)
 	}
 	s.write(s.guest, ping(gateway, gateway, guestIP, clientIP))

@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package entrance makes a server an entrance to all routed guests of its cluster: the server accepts their packets from the
-// network, wherever the guests run. It keeps the server's filters and routes (package wiring) in line with the records, and
+// Package ingress makes a server an ingress to all routed guests of its cluster: the server accepts their packets from the
+// network, wherever the guests run. It keeps the server's filters and routes (package datapath) in line with the records, and
 // passes packets to the other servers and back (tunnel.go). The package comment of host/route has a diagram.
 //
-// An entrance does not need to know which copy is the primary. It sends each packet to all servers with a copy, and only the
+// An ingress does not need to know which copy is the primary. It sends each packet to all servers with a copy, and only the
 // primary's tap takes it. So it needs no quorum, and can't be wrong during a failover.
 //
-// # Why is the daemon the entrance, and not the backup?
+// # Why is the daemon the ingress, and not the backup?
 //
 // After a move the old server has no copy for a while, or never again, and that is just when the network still delivers
 // there. The tunnel is the daemons' TLS connection, because VXLAN has no authentication, and a tunnel of datagrams
 // would cost the guest some of its MTU.
-package entrance
+package ingress
 
 import (
 	"cmp"
@@ -26,6 +26,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/controller"
+	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
@@ -33,7 +34,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/wiring"
 	"tandem/internal/core/ft"
 	"tandem/internal/host/route"
 )
@@ -45,8 +45,8 @@ const beaconEvery = time.Second
 // primary that is cut off from the cluster waits for its claim indefinitely, while its successor serves.
 const stuckTime = time.Second
 
-// Entrance forwards the packets of routed guests for this server. One goroutine calls Keep.
-type Entrance struct {
+// Ingress forwards the packets of routed guests for this server. One goroutine calls Keep.
+type Ingress struct {
 	Changed controller.Signal // a network device has changed
 
 	local   *local.Host
@@ -55,7 +55,7 @@ type Entrance struct {
 	health  *health.Monitor
 	table   *processes.Table
 
-	wiring      system.Wiring // nil until the first pass
+	dataPath    system.DataPath // nil until the first pass
 	beaconed    time.Time
 	unconfirmed map[string]time.Time // by VM: since when its copy here has been silent, or waiting for a claim
 	dialers     map[string]dialer    // by server
@@ -65,25 +65,25 @@ type Entrance struct {
 	links  links
 }
 
-// New connects an Entrance to the parts that it uses.
-func New(lh *local.Host, rc *records.Records, ps *peers.Peers, hm *health.Monitor, table *processes.Table) *Entrance {
-	e := &Entrance{local: lh, records: rc, peers: ps, health: hm, table: table, dialers: map[string]dialer{}}
+// New connects an Ingress to the parts that it uses.
+func New(lh *local.Host, rc *records.Records, ps *peers.Peers, hm *health.Monitor, table *processes.Table) *Ingress {
+	e := &Ingress{local: lh, records: rc, peers: ps, health: hm, table: table, dialers: map[string]dialer{}}
 	e.guests.Store(new(guests))
 	return e
 }
 
 // Keep is a controller's pass. It works with the last records that it has seen, however old they are.
-func (e *Entrance) Keep(ctx context.Context) error {
+func (e *Ingress) Keep(ctx context.Context) error {
 	s := e.records.Last()
 	if !e.knowsAll(s) {
 		return nil
 	}
-	if e.wiring == nil {
-		e.wiring = e.local.System.Wire(e.Changed.Raise)
+	if e.dataPath == nil {
+		e.dataPath = e.local.System.OpenDataPath(e.Changed.Raise)
 		e.working.Go(e.passOn)
 	}
 	cards, all := e.survey(s)
-	states, err := e.wiring.Keep(cards, e.cluster(s))
+	states, err := e.dataPath.Keep(cards, e.cluster(s))
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (e *Entrance) Keep(ctx context.Context) error {
 		all.byAddress[ip] = g
 	}
 	e.guests.Store(&all)
-	e.health.SetWiring(states)
+	e.health.SetDataPath(states)
 	var others []client.Node
 	if len(cards) > 0 {
 		others = e.records.SnapshotPeers(s)
@@ -103,8 +103,8 @@ func (e *Entrance) Keep(ctx context.Context) error {
 	return e.storeNames(s)
 }
 
-// knowsAll reports whether the records are complete enough that the wiring of any card which they lack may be removed.
-func (e *Entrance) knowsAll(s *registry.Snapshot) bool {
+// knowsAll reports whether the records are complete enough that the data path of any card which they lack may be removed.
+func (e *Ingress) knowsAll(s *registry.Snapshot) bool {
 	unknown := func(p processes.Replica) bool { _, known := s.VM(p.VM); return !known }
 	if len(s.Nodes) == 0 && e.records.Self() != "" {
 		return false
@@ -113,7 +113,7 @@ func (e *Entrance) knowsAll(s *registry.Snapshot) bool {
 }
 
 // survey lists the routed cards, and who has a copy of each.
-func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, all guests) {
+func (e *Ingress) survey(s *registry.Snapshot) (cards []datapath.Card, all guests) {
 	all.byAddress = map[netip.Addr]guest{}
 	unconfirmed := map[string]time.Time{}
 	for _, v := range s.VMs {
@@ -136,7 +136,7 @@ func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, all guests
 			unconfirmed[v.Name] = cmp.Or(e.unconfirmed[v.Name], time.Now())
 		}
 		since, isUnconfirmed := unconfirmed[v.Name]
-		card := wiring.Card{Config: cfg, Running: own.Status.State != "", Stuck: isUnconfirmed && time.Since(since) >= stuckTime}
+		card := datapath.Card{Config: cfg, Running: own.Status.State != "", Stuck: isUnconfirmed && time.Since(since) >= stuckTime}
 		card.Announced = here && !card.Stuck || slices.ContainsFunc(g.copies, e.links.isUp)
 		for _, ip := range cfg.Addresses {
 			g.filtered = s.AgentOf(v, ip).ID != ""
@@ -153,7 +153,7 @@ func (e *Entrance) survey(s *registry.Snapshot) (cards []wiring.Card, all guests
 }
 
 // cluster describes the servers. The addresses at which they get pulses are those on the guests' networks.
-func (e *Entrance) cluster(s *registry.Snapshot) (c wiring.Cluster) {
+func (e *Ingress) cluster(s *registry.Snapshot) (c datapath.Cluster) {
 	c.Self = route.IDOf(e.records.Self())
 	for _, h := range e.records.SnapshotPeers(s) {
 		address, _ := netip.ParseAddr(h.Address) // a name is in no subnet
@@ -164,7 +164,7 @@ func (e *Entrance) cluster(s *registry.Snapshot) (c wiring.Cluster) {
 
 // beacon sends a packet to each address through the network, to find out where it arrives. It skips the address of a local
 // primary on a LAN, because the server would get no answer to its ARP request for its own guest.
-func (e *Entrance) beacon(guests map[netip.Addr]guest) {
+func (e *Ingress) beacon(guests map[netip.Addr]guest) {
 	if time.Since(e.beaconed) < beaconEvery*9/10 {
 		return
 	}
@@ -176,16 +176,16 @@ func (e *Entrance) beacon(guests map[netip.Addr]guest) {
 			needsBeacon = slices.ContainsFunc(g.copies, e.links.isUp)
 		}
 		if g.Uplink != "" && needsBeacon {
-			e.wiring.Beacon(ip, g.Uplink)
+			e.dataPath.Beacon(ip, g.Uplink)
 		}
 	}
 }
 
 // End closes the tunnel after the last pass.
-func (e *Entrance) End() {
+func (e *Ingress) End() {
 	e.keepDialers(context.Background(), nil)
-	if e.wiring != nil {
-		e.wiring.Close()
+	if e.dataPath != nil {
+		e.dataPath.Close()
 	}
 	e.working.Wait()
 }

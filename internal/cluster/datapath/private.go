@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package wiring
+package datapath
 
 import (
 	"fmt"
@@ -21,7 +21,7 @@ func (p plan) fromPrivateTap(g guest) asm.Instructions {
 	b.ifFamily(ipv4, func() {
 		b.ifIn(source, only(g.ip), func() {
 			b.ifIn(destination, only(p.self), func() { b.finish(actionAccept) })
-			b.ifIn(destination, route.Servers, func() { b.redirect(p.door) })
+			b.ifIn(destination, route.Servers, func() { b.redirect(p.endpoint) })
 			p.stay(b, ipv4, false)
 			p.cross(b, ipv4, g)
 			for _, e := range p.exits(g.ip) {
@@ -71,7 +71,7 @@ func (p plan) addresses() (private, public []netip.Prefix) {
 
 // privateRoutes let the server reach a private guest: by its tap while that has a carrier, and otherwise through the tunnel.
 func (p plan) privateRoutes(g guest) (list []entry) {
-	for i, d := range []route.Device{g.tap, p.door} {
+	for i, d := range []route.Device{g.tap, p.endpoint} {
 		if d.Up {
 			list = append(list, entry{place{g.net, d.Index, unix.RT_TABLE_MAIN, 1 + i}, p.self})
 		}

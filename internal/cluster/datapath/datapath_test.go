@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package wiring
+package datapath
 
 import (
 	"bytes"
@@ -123,7 +123,7 @@ func TestTapIsConfined(t *testing.T) {
 	}
 }
 
-// A packet goes to the primary's tap, and to the door once that tap is gone. The server's own packets pass as before.
+// A packet goes to the primary's tap, and to the tunnel endpoint once that tap is gone. The server's own packets pass as before.
 func TestUplinkFollowsTheTap(t *testing.T) {
 	if !isolated(t) {
 		return
@@ -144,14 +144,14 @@ func TestUplinkFollowsTheTap(t *testing.T) {
 	s.guest.Close()
 	s.write(s.uplink, ping(serverMAC, routerMAC, clientIP, guestIP))
 	if p, _ := s.next(s.server.current(false)); p.To != guestIP {
-		t.Errorf("the door gets %+v", p)
+		t.Errorf("the endpoint gets %+v", p)
 	}
 
 	s.server.Close()
 	s.server = New(func() {})
 	s.keep()
 	if network, _ := route.Survey(); len(filteredOf(network)) > 0 || bytes.Contains([]byte(s.ip("route show table all")), []byte("tandem")) {
-		t.Error("the next daemon leaves the wiring of a VM that was deleted")
+		t.Error("the next daemon leaves the data path of a VM that was deleted")
 	}
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package wiring
+package datapath
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ import (
 // filter is the program for the ingress of one device.
 type filter struct {
 	device  route.Device
-	own     bool // the device is a tap or the door
+	own     bool // the device is a tap or the tunnel endpoint
 	program asm.Instructions
 	name    string // changes with the program
 }
@@ -40,8 +40,8 @@ func (p plan) filters() (list []filter) {
 			list = append(list, newFilter(g.tap, true, p.fromTap(g.tap)))
 		}
 	}
-	if p.door.Index != 0 && len(p.guests) > 0 {
-		list = append(list, newFilter(p.door, true, p.fromDoor()))
+	if p.endpoint.Index != 0 && len(p.guests) > 0 {
+		list = append(list, newFilter(p.endpoint, true, p.fromTunnel()))
 	}
 	for _, d := range p.uplinks {
 		list = append(list, newFilter(d, false, p.fromUplink(d)))
@@ -88,7 +88,7 @@ func (p plan) fromUplink(d route.Device) asm.Instructions {
 						b.ifIn(destination, g.net, func() {
 							b.untag()
 							b.tryDevice(g.tap)
-							b.redirect(p.door)
+							b.redirect(p.endpoint)
 						})
 					}
 					if f != ipv4 && g.lan.Index == d.Index {
@@ -125,7 +125,7 @@ func (p plan) fromTap(tap route.Device) asm.Instructions {
 				b.ifAmong(source, rangesOf(alike), func() { p.send(b, f, alike[0]) })
 			}
 			if f != arp {
-				b.ifWay(route.Returned, func() { b.ifAmong(destination, rangesOf(guests), func() { b.redirect(p.door) }) })
+				b.ifWay(route.Returned, func() { b.ifAmong(destination, rangesOf(guests), func() { b.redirect(p.endpoint) }) })
 			}
 		})
 	}
@@ -140,8 +140,8 @@ func (p plan) send(b *builder, f family, g guest) {
 	if f != arp {
 		p.stay(b, f, false)
 		p.cross(b, f, g)
-		b.ifWay(route.Through, func() { b.tryDevice(p.door) })
-		b.ifWay(route.Everywhere, func() { b.copyTo(p.door) })
+		b.ifWay(route.Through, func() { b.tryDevice(p.endpoint) })
+		b.ifWay(route.Everywhere, func() { b.copyTo(p.endpoint) })
 		b.leave(p.exits(g.ip))
 	}
 }
@@ -169,9 +169,9 @@ func rangesOf(guests []guest) (list []netip.Prefix) {
 	return list
 }
 
-// fromDoor delivers what the daemon has received from another server: packets for a primary here, and packets of a guest
+// fromTunnel delivers what the daemon has received from another server: packets for a primary here, and packets of a guest
 // elsewhere that must leave here.
-func (p plan) fromDoor() asm.Instructions {
+func (p plan) fromTunnel() asm.Instructions {
 	b := begin(actionDrop)
 	for _, f := range families {
 		b.ifFamily(f, func() {
@@ -200,10 +200,10 @@ func (p plan) deliver(b *builder, f family) {
 
 // stay takes those of a guest's packets that are for this server, or for a guest on it. The server's addresses on its other networks
 // are as closed to a guest as those networks are.
-func (p plan) stay(b *builder, f family, fromDoor bool) {
+func (p plan) stay(b *builder, f family, fromTunnel bool) {
 	for _, ip := range p.own(p.public(f.is4), f.is4) {
 		b.ifIn(destination, only(ip), func() {
-			if guests := p.publicOf(f); fromDoor && len(guests) > 0 { // the reverse path filter expects the guest on an uplink
+			if guests := p.publicOf(f); fromTunnel && len(guests) > 0 { // the reverse path filter expects the guest on an uplink
 				b.receiveOn(guests[0].lan)
 			}
 			b.finish(actionAccept)
@@ -220,7 +220,7 @@ func (p plan) stay(b *builder, f family, fromDoor bool) {
 func (p plan) cross(b *builder, f family, from guest) {
 	for _, g := range p.guestsOf(f) {
 		if !from.sharesLAN(g) {
-			b.ifIn(destination, g.net, func() { b.redirect(p.door) })
+			b.ifIn(destination, g.net, func() { b.redirect(p.endpoint) })
 		}
 	}
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package entrance
+package ingress
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 )
 
 // storeNames tells this server's replicas the names of the routed guests, where to ask for all other names, and the machines' addresses.
-func (e *Entrance) storeNames(s *registry.Snapshot) error {
+func (e *Ingress) storeNames(s *registry.Snapshot) error {
 	if len(e.guests.Load().byAddress) == 0 {
 		return nil
 	}

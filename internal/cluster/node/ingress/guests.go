@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package entrance
+package ingress
 
 import (
 	"net/netip"
 
-	"tandem/internal/cluster/wiring"
+	"tandem/internal/cluster/datapath"
 )
 
-// guest is what the entrance knows of one routed address.
+// guest is what the ingress knows of one routed address.
 type guest struct {
-	wiring.State
+	datapath.State
 	copies []string // the other servers that have a copy of the VM
 	// filtered says that the network may accept the address as a source from only one server.
 	filtered bool

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package wiring
+package datapath
 
 import (
 	"bytes"
@@ -31,7 +31,7 @@ const answerTime = 400 * time.Millisecond
 func Vet(c route.Config, machines []netip.Addr) (o Opinion) {
 	network, err := route.Survey()
 	if err != nil {
-		return o // the wiring reports that
+		return o // the data path reports that
 	}
 	if c.Private {
 		return vetPrivate(network, c)

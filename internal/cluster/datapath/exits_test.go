@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package wiring
+package datapath
 
 import (
 	"fmt"
@@ -89,7 +89,7 @@ func (s *site) leavesBy(device *os.File, router vswitch.MAC) {
 	}
 }
 
-// A guest reaches a server only at the addresses of its uplinks, also through the door. The server talks to it from one of those.
+// A guest reaches a server only at the addresses of its uplinks, also through the tunnel endpoint. The server talks to it from one of those.
 func TestPrivateAddresses(t *testing.T) {
 	if !isolated(t) {
 		return

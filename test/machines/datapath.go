@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package machines
+
+import (
+	"net/netip"
+	"os"
+
+	"tandem/internal/cluster/datapath"
+	"tandem/internal/cluster/node/system"
+	"tandem/internal/host/route"
+)
+
+// Router is a World with routed cards. It decides where their packets go, so none passes a simulated tunnel endpoint.
+type Router interface {
+	DataPath(*Machine, netip.Addr) datapath.State
+}
+
+type serverDataPath struct {
+	*daemon
+	closed chan struct{}
+}
+
+func (d *daemon) OpenDataPath(func()) system.DataPath { return serverDataPath{d, make(chan struct{})} }
+
+func (w serverDataPath) Keep(cards []datapath.Card, _ datapath.Cluster) (map[netip.Addr]datapath.State, error) {
+	states := map[netip.Addr]datapath.State{}
+	for _, c := range cards {
+		for _, ip := range c.Addresses {
+			states[ip] = datapath.State{Uplink: "eth0", OnLink: true}
+			if c.Private {
+				states[ip] = datapath.State{Private: true}
+			} else if r, is := w.world.(Router); is {
+				w.locked(func() { states[ip] = r.DataPath(w.machine, ip) })
+			}
+		}
+	}
+	return states, nil
+}
+
+func (w serverDataPath) Read([]byte) (int, error)        { <-w.closed; return 0, os.ErrClosed }
+func (w serverDataPath) Write(frame []byte) (int, error) { return len(frame), nil }
+func (w serverDataPath) Beacon(netip.Addr, string)       {}
+func (w serverDataPath) Close()                          { close(w.closed) }
+
+// VetRoute knows only the address with which the machine has joined.
+func (d *daemon) VetRoute(c route.Config, _ []netip.Addr) (o datapath.Opinion) {
+	if c.Has(netip.MustParseAddr(d.machine.Address)) {
+		o.Refusal = "that is an address of this server"
+	}
+	return o
+}
