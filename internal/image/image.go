@@ -124,7 +124,7 @@ func (m *Manifest) Write(dir string) error {
 	return fileio.WriteFile(filepath.Join(dir, ManifestName), append(text, '\n'))
 }
 
-// Open reads the image in a folder and checks the files that don't change.
+// Open reads the image in a directory and checks the files that don't change.
 func Open(dir string) (*Image, error) {
 	i, err := OpenBoot(dir)
 	if err != nil {

@@ -19,14 +19,14 @@ import (
 	"tandem/internal/image/internal/fileio"
 )
 
-// Store is the folder of the images that have a name: one folder each.
+// Store is the directory of the images that have a name: one directory each.
 type Store struct{ Dir string }
 
 // StoreVar names the environment variable that gives a store.
 const StoreVar = "TANDEM_IMAGES"
 
 // DefaultStore is $TANDEM_IMAGES, /var/lib/tandem/images for root, and below the
-// user's data folder (XDG) for others.
+// user's data directory (XDG) for others.
 func DefaultStore() (Store, error) {
 	if dir := os.Getenv(StoreVar); dir != "" {
 		dir, err := filepath.Abs(dir)
@@ -130,7 +130,7 @@ type Entry struct {
 	Arch    Arch      `json:"architecture,omitempty"`
 	Source  string    `json:"source,omitempty"`  // what it was made of
 	Disk    int64     `json:"disk_size"`         // bytes that the guest sees
-	Used    int64     `json:"used"`              // bytes that the folder takes on this host's disk
+	Used    int64     `json:"used"`              // bytes that the directory takes on this host's disk
 	Made    time.Time `json:"made,omitzero"`     // on this host
 	Problem string    `json:"problem,omitempty"` // why it can't be used
 }
@@ -143,7 +143,7 @@ func (s Store) List() ([]Entry, error) {
 	list := []Entry{}
 	for _, name := range s.Names() {
 		e := Entry{Name: name, Dir: filepath.Join(s.Dir, name)}
-		e.Used, _ = FolderUse(e.Dir)
+		e.Used, _ = DirUse(e.Dir)
 		m, err := ReadManifest(e.Dir)
 		if err != nil {
 			e.Problem = err.Error()
@@ -158,9 +158,9 @@ func (s Store) List() ([]Entry, error) {
 	return list, nil
 }
 
-// FolderUse is the number of bytes that a folder's files take on the disk, and
+// DirUse is the number of bytes that a directory's files take on the disk, and
 // the files.
-func FolderUse(dir string) (used int64, files int) {
+func DirUse(dir string) (used int64, files int) {
 	filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return nil // gone meanwhile, or not for this user
@@ -197,8 +197,8 @@ func (s Store) Delete(arg string, hold Hold) (int64, error) {
 			defer func() { _ = release() }()
 		}
 	}
-	used, _ := FolderUse(dir)
-	// A folder on its way out has no image's name, also if we are interrupted.
+	used, _ := DirUse(dir)
+	// A directory on its way out has no image's name, also if we are interrupted.
 	gone := filepath.Join(filepath.Dir(dir), Leftover+"delete-"+filepath.Base(dir))
 	if err := os.Rename(dir, gone); err != nil {
 		return 0, fmt.Errorf("image %s: %w: run the command as the user who created the image", arg, fileio.Why(err))
@@ -206,7 +206,7 @@ func (s Store) Delete(arg string, hold Hold) (int64, error) {
 	return used, os.RemoveAll(gone)
 }
 
-// Leftover begins the names of folders that an interrupted command leaves.
+// Leftover begins the names of directories that an interrupted command leaves.
 const Leftover = ".tandem-"
 
 // Nearest is the name that name was perhaps meant to be, or "".
@@ -250,7 +250,7 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
-// ReadManifest reads image.json of a folder.
+// ReadManifest reads image.json of a directory.
 func ReadManifest(dir string) (m Manifest, err error) {
 	text, err := textfile.Read(filepath.Join(dir, ManifestName), 16<<20)
 	if errors.Is(err, os.ErrNotExist) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package certs makes the certificates that the replicas of a VM know each other
-// by: a CA for each VM, and a certificate for each replica. In a folder they are
+// by: a CA for each VM, and a certificate for each replica. In a directory they are
 // PEM files:
 //
 //	ca.pem  ca.key        the CA; its key is needed to issue only
@@ -251,11 +251,11 @@ func (ca *CA) Pair(name string) (tls.Certificate, error) {
 	return tls.X509KeyPair(cert, key)
 }
 
-// Save writes the CA to a folder, which it makes if need be. It replaces no CA
+// Save writes the CA to a directory, which it makes if need be. It replaces no CA
 // that is there.
 func (ca *CA) Save(dir string) error { return save(ours(dir, caName), ca.CertPEM, ca.KeyPEM) }
 
-// SavePair issues a certificate into a folder. It replaces none that is there.
+// SavePair issues a certificate into a directory. It replaces none that is there.
 func (ca *CA) SavePair(dir, name string) error { return ca.SaveHost(dir, name) }
 
 // SaveHost is SavePair for a host that is dialed by its addresses.

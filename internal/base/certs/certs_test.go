@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-func folder(t *testing.T) (string, *CA) {
+func newDir(t *testing.T) (string, *CA) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "pki")
 	ca, err := NewCA("vm web")
@@ -32,7 +32,7 @@ func folder(t *testing.T) (string, *CA) {
 
 // What was saved loads again, and certificates of the loaded CA are of the saved one.
 func TestSaveLoad(t *testing.T) {
-	dir, ca := folder(t)
+	dir, ca := newDir(t)
 	again, err := LoadCA(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +62,7 @@ func TestSaveLoad(t *testing.T) {
 
 // A leaf can't issue certificates: the CA's word is the only one.
 func TestLeafIsNoCA(t *testing.T) {
-	_, ca := folder(t)
+	_, ca := newDir(t)
 	cert, key, err := ca.Issue("mallory")
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ func TestErrors(t *testing.T) {
 		}, []string{"a.pem expired on", "issue one"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			dir, ca := folder(t)
+			dir, ca := newDir(t)
 			c.spoil(dir, ca)
 			_, _, err := Load(dir, "a")
 			if err == nil {
@@ -132,9 +132,9 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// Nothing that exists is replaced, and names can't lead out of the folder.
+// Nothing that exists is replaced, and names can't lead out of the directory.
 func TestSaveKeeps(t *testing.T) {
-	dir, ca := folder(t)
+	dir, ca := newDir(t)
 	before, _ := os.ReadFile(filepath.Join(dir, "ca.key"))
 	other, _ := NewCA("other")
 	if err := other.Save(dir); err == nil || !strings.Contains(err.Error(), "already exists") {

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 )
 
-// The roles of a certificate in a standard folder.
+// The roles of a certificate in a standard directory.
 const (
 	Server = "server"
 	Client = "client"
@@ -18,13 +18,13 @@ const (
 
 const standardCA = "ca"
 
-// standard names files as QEMU, libnbd and nbdkit do, so that one folder serves
+// standard names files as QEMU, libnbd and nbdkit do, so that one directory serves
 // all of them: ca-cert.pem, server-cert.pem, server-key.pem, client-cert.pem, …
 func standard(dir, role string) files {
 	return files{filepath.Join(dir, role+"-cert.pem"), filepath.Join(dir, role+"-key.pem")}
 }
 
-// SaveStandard makes a folder with the CA, a server's certificate for some host
+// SaveStandard makes a directory with the CA, a server's certificate for some host
 // names or addresses, and one for its clients. It replaces no file that is there.
 func (ca *CA) SaveStandard(dir string, hosts []string) error {
 	if err := save(standard(dir, standardCA), ca.CertPEM, ca.KeyPEM); err != nil {
@@ -54,7 +54,7 @@ func (ca *CA) SaveStandard(dir string, hosts []string) error {
 	return nil
 }
 
-// ServerTLS is how a server goes by a standard folder: clients must have a certificate of
+// ServerTLS is how a server goes by a standard directory: clients must have a certificate of
 // the same CA.
 func ServerTLS(dir string) (*tls.Config, error) {
 	cert, pool, err := loadStandard(dir, Server)
@@ -64,7 +64,7 @@ func ServerTLS(dir string) (*tls.Config, error) {
 	return &tls.Config{Certificates: []tls.Certificate{cert}, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert, MinVersion: tls.VersionTLS12}, nil
 }
 
-// ClientTLS is how a client goes by a standard folder, which its address names; the server's
+// ClientTLS is how a client goes by a standard directory, which its address names; the server's
 // certificate must be for host.
 func ClientTLS(dir, host string) (*tls.Config, error) {
 	if dir == "" {

@@ -34,7 +34,7 @@ func (c *config) first(key string) string {
 
 func (c *config) stem() string { return strings.TrimSuffix(c.id, path.Ext(c.id)) }
 
-// readEntries reads all entries in a folder.
+// readEntries reads all entries in a directory.
 func readEntries(v *volume, dir string) (list []*config) {
 	names, err := v.ReadDir(dir)
 	if err != nil || dir == "" {
@@ -212,8 +212,8 @@ func pick(list []*config, patterns []string) (*Entry, error) {
 	return nil, first
 }
 
-// entryFolders are those with entries that no boot loader's configuration names.
-func entryFolders(d *disk) []file {
+// entryDirs are those with entries that no boot loader's configuration names.
+func entryDirs(d *disk) []file {
 	return d.existing("/loader/entries", "/boot/loader/entries", "/EFI/Linux")
 }
 

@@ -64,7 +64,7 @@ var ways = []struct {
 	{systemdBoots, runSystemdBoot},
 	{defaultPrograms, runProgram},
 	{grubs, runGRUB},
-	{entryFolders, runEntries},
+	{entryDirs, runEntries},
 	{extlinuxes, runExtlinux},
 }
 

@@ -300,7 +300,7 @@ func number(s string) int {
 	return n
 }
 
-// exists reports whether a folder has a name.
+// exists reports whether a directory has a name.
 func (v *volume) exists(name string) bool {
 	if name = path.Clean(name); name == "/" {
 		return true

@@ -9,7 +9,7 @@ import (
 )
 
 // An initrd is looked into in whatever way it is packed that Linux unpacks, or the way is named. These have a
-// folder lib and lib/virtio_blk.ko, and are as gzip and its kin write them.
+// directory lib and lib/virtio_blk.ko, and are as gzip and its kin write them.
 func TestInitrdPackings(t *testing.T) {
 	for _, c := range []struct{ how, text string }{
 		{"gzip", "H4sIAAAAAAACAzMwNzA3MDQwcDI1sTQzNQACE0NXFwPswMjMycjS2NHVGVXYzdUAPzCBMXIykxgYGAyQ7TQDiVsYOprg0GuIZqcJcXYaGiHZqV+WWVSSmR+flJOtl53PkJJYkghzA1GAWHXowAnGCAly9PRxDVJUVGQYZAAAOcAw3AACAAA="},

@@ -18,10 +18,10 @@ type Root struct {
 // subvolumes are where installers put the root of a Btrfs.
 var subvolumes = []string{"/", "/@", "/root", "/@rootfs"}
 
-// maxTops bounds the folders of a Btrfs that are taken for a system's root.
+// maxTops bounds the directories of a Btrfs that are taken for a system's root.
 const maxTops = 64
 
-// tops are the folders of a volume in which a system's root may be.
+// tops are the directories of a volume in which a system's root may be.
 func (v *volume) tops() []string {
 	if v.format != btrfsFormat {
 		return subvolumes[:1]

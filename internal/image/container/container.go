@@ -37,7 +37,7 @@ const (
 )
 
 const (
-	ours          = "/.tandem" // folder of what tandem adds
+	ours          = "/.tandem" // directory of what tandem adds
 	maxLayerFiles = 4 << 20
 	maxLayerNames = 256 << 20 // bytes of the names of those
 )
@@ -128,7 +128,7 @@ func (r containerRoot) layer(ctx context.Context, l v1.Layer, t image.Task) erro
 // changeset applies the entries of a layer.
 func (r containerRoot) changeset(ctx context.Context, in io.Reader) error {
 	t := tar.NewReader(in)
-	here := map[string]bool{} // names of this layer, and the folders above them
+	here := map[string]bool{} // names of this layer, and the directories above them
 	room := maxLayerNames
 	for range maxLayerFiles {
 		if err := ctx.Err(); err != nil {
@@ -179,7 +179,7 @@ func inside(name string) (string, bool) {
 	return path.Clean("/" + name), true
 }
 
-// clear takes away what lower layers have in a folder.
+// clear takes away what lower layers have in a directory.
 func (r containerRoot) clear(dir string, here map[string]bool) error {
 	names, err := r.Fs.Names(dir)
 	if errors.Is(err, ext4.ErrNotExist) || errors.Is(err, ext4.ErrNotDir) {
@@ -205,7 +205,7 @@ func (r containerRoot) hide(name string, here map[string]bool) error {
 	return r.clear(name, here)
 }
 
-// change puts one entry in the place of what was there. A folder over a folder
+// change puts one entry in the place of what was there. A directory over a directory
 // keeps what is in it.
 func (r containerRoot) change(name string, h *tar.Header, body io.Reader) error {
 	kind, _, err := r.Fs.Stat(name)

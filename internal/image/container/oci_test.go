@@ -56,7 +56,7 @@ func container(t *testing.T, arch image.Arch, config v1.Config, layers ...[]tar.
 	return img
 }
 
-// writeLayout writes images with tags into a new layout folder.
+// writeLayout writes images with tags into a new layout directory.
 func writeLayout(t *testing.T, images map[string]v1.Image) string {
 	t.Helper()
 	dir := t.TempDir()

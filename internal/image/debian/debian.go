@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package debian builds guest images: a folder with a kernel, an
+// Package debian builds guest images: a directory with a kernel, an
 // initrd and a disk, made of Debian's packages, without root and without
 // tools of the host.
 //
@@ -97,7 +97,7 @@ type Options struct {
 	TimeZone       string // of a server, such as Europe/Berlin; else the addon's, or UTC
 	RedisConfig    string // lines for the end of a small guest's RedisConfigFile
 
-	Hold    image.Hold // keeps the image that is there from being used; nil if the folder is the caller's own
+	Hold    image.Hold // keeps the image that is there from being used; nil if the directory is the caller's own
 	Replace bool       // though a guest has written to its disk
 
 	Machine Machine // runs the packages' scripts; else they stay unpacked
@@ -147,7 +147,7 @@ func (o *Options) Defaults() error {
 	return o.valid()
 }
 
-// cacheDir is where downloads are kept: the folder given, or the user's.
+// cacheDir is where downloads are kept: the directory given, or the user's.
 func cacheDir(given string) (string, error) {
 	if given != "" {
 		return given, nil
@@ -182,7 +182,7 @@ func (o *Options) valid() error {
 }
 
 // Build makes an image. Downloads are kept in the cache, so that a second build
-// takes seconds. The folder changes only when everything has been made.
+// takes seconds. The directory changes only when everything has been made.
 func Build(ctx context.Context, o Options) (*image.Image, error) {
 	if err := o.Defaults(); err != nil {
 		return nil, err
@@ -243,7 +243,7 @@ func (o *Options) OpenArchive(ctx context.Context) (a *archive, unlock func() er
 	return a, unlock, nil
 }
 
-// usableDir refuses a folder that holds something else.
+// usableDir refuses a directory that holds something else.
 func usableDir(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -262,7 +262,7 @@ func usableDir(dir string) error {
 	return fmt.Errorf("%s is not empty and has no %s: name a new directory", dir, image.ManifestName)
 }
 
-// BadDir is an error at the image's folder, which err names.
+// BadDir is an error at the image's directory, which err names.
 func BadDir(err error) error {
 	return fmt.Errorf("image directory: %w: choose one that can be created and written", err)
 }
@@ -304,7 +304,7 @@ func (b *Builder) choose() error {
 	return err
 }
 
-// Install makes the image in a folder anew: fill writes its files under other
+// Install makes the image in a directory again: fill writes its files under other
 // names, then they get theirs. The manifest is made of m.
 func (o *Options) Install(m *image.Manifest, fill func(tmp string) error) (*image.Image, error) {
 	dir := o.Dir
@@ -337,7 +337,7 @@ func (o *Options) Install(m *image.Manifest, fill func(tmp string) error) (*imag
 		return nil, err
 	}
 	defer func() { _ = release() }()
-	// Without its manifest a folder is no image: it goes first and comes last.
+	// Without its manifest a directory is no image: it goes first and comes last.
 	for _, name := range slices.Concat([]string{image.ManifestName, image.DiskName + image.VariablesSuffix, image.KnownHosts}, image.DiskFiles(), image.HashedFiles) {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err

@@ -320,7 +320,7 @@ func TestChangedPackage(t *testing.T) {
 }
 
 // A download that broke off goes on where it stopped; a part that belongs to
-// something else is fetched anew.
+// something else is fetched again.
 func TestResume(t *testing.T) {
 	a := imagetest.NewArchive(t, imagetest.Standard())
 	name := "pool/redis-tools.deb"
@@ -434,7 +434,7 @@ func TestOffline(t *testing.T) {
 	}
 }
 
-// A folder with other things in it is not touched, and one whose kernel
+// A directory with other things in it is not touched, and one whose kernel
 // changed does not open.
 func TestDir(t *testing.T) {
 	a := imagetest.NewArchive(t, imagetest.Standard())

@@ -116,7 +116,7 @@ func partSize(file string) int64 {
 }
 
 // download completes file.part and checks it. A part that an earlier run left
-// may be of another version: when it turns out wrong it is fetched anew, once.
+// may be of another version: when it turns out wrong it is fetched again, once.
 func (f *fetcher) download(ctx context.Context, name, path, file string, d fileio.Digest, t image.Task) error {
 	part, err := os.OpenFile(file+".part", os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {

@@ -27,8 +27,8 @@ func (e *WrittenError) Error() string {
 		e.Dir, e.Last.Local().Format("2006-01-02 15:04"))
 }
 
-// hold makes sure that the image in the folder may be replaced, and that nobody starts it
-// meanwhile. Without a Hold the folder is the caller's own, with all that is in it.
+// hold makes sure that the image in the directory may be replaced, and that nobody starts it
+// meanwhile. Without a Hold the directory is the caller's own, with all that is in it.
 func (o *Options) hold() (release func() error, err error) {
 	release = func() error { return nil }
 	disk := filepath.Join(o.Dir, image.DiskName)
@@ -49,7 +49,7 @@ func (o *Options) hold() (release func() error, err error) {
 	return release, nil
 }
 
-// Modified reports whether a disk of the image in a folder may hold more than the image was made with, and when it was written.
+// Modified reports whether a disk of the image in a directory may hold more than the image was made with, and when it was written.
 func Modified(dir string) (last time.Time, is bool) {
 	for i, name := range image.DiskFiles() {
 		disk := filepath.Join(dir, name)
@@ -60,7 +60,7 @@ func Modified(dir string) (last time.Time, is bool) {
 	return time.Time{}, false
 }
 
-// Spare refuses a folder whose image must stay, before any work is done for a new one.
+// Spare refuses a directory whose image must stay, before any work is done for a new one.
 func (o *Options) Spare() error {
 	if err := usableDir(o.Dir); err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 
 // Pruned is what Prune removed or would remove.
 type Pruned struct {
-	Files []string `json:"files"` // and folders
+	Files []string `json:"files"` // and directories
 	Bytes int64    `json:"bytes"` // on this host's disk
 }
 
@@ -41,7 +41,7 @@ func Prune(ctx context.Context, s image.Store, cache string, all, dryRun bool, p
 	}
 	defer unlock()
 	for _, file := range slices.Concat(leftovers(s.Dir), leftovers(filepath.Join(cache, "images")), cached(s, cache, all)) {
-		used, _ := image.FolderUse(file)
+		used, _ := image.DirUse(file)
 		if !dryRun {
 			if err := os.RemoveAll(file); err != nil {
 				return out, fmt.Errorf("%s: %w: run the command as the file's owner", file, fileio.Why(err))
@@ -52,7 +52,7 @@ func Prune(ctx context.Context, s image.Store, cache string, all, dryRun bool, p
 	return out, nil
 }
 
-// leftovers are folders of interrupted commands, beside images and in them.
+// leftovers are directories of interrupted commands, beside images and in them.
 func leftovers(dir string) []string {
 	beside, _ := filepath.Glob(filepath.Join(dir, image.Leftover+"*"))
 	inside, _ := filepath.Glob(filepath.Join(dir, "*", ".build-*"))

@@ -155,7 +155,7 @@ func newRootfs(fs *ext4.FS, docs bool, now time.Time) *Rootfs {
 		r.link("/"+d.from, d.to)
 	}
 	if !docs {
-		// Alternatives, such as java, bring links to manual pages, and fail without a folder for them.
+		// Alternatives, such as java, bring links to manual pages, and fail without a directory for them.
 		for section := 1; section <= 8; section++ {
 			r.Dir(fmt.Sprintf("/usr/share/man/man%d", section), 0o755)
 		}

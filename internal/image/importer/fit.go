@@ -110,7 +110,7 @@ func (f *fitting) hasUdev() bool {
 	return slices.ContainsFunc([]string{"usr/bin", "usr/sbin", "bin", "sbin"}, func(dir string) bool { return f.initrd[dir+"/udevadm"] })
 }
 
-// maxConfigs bounds the files of a folder that are read.
+// maxConfigs bounds the files of a directory that are read.
 const maxConfigs = 100
 
 // configNames lists the files of a directory whose names end in a suffix.

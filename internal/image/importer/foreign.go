@@ -45,7 +45,7 @@ var machines = map[uint16]string{3: i386, 62: amd64, 40: "a 32-bit ARM machine",
 // programs are files that every system has, under one of these names.
 var programs = []string{"/sbin/init", "/bin/sh", "/bin/busybox", "/usr/lib/systemd/systemd", "/bin/cat"}
 
-// loaders are what firmware starts, as a FAT folder names it (UEFI 2.10, 3.5.1.1).
+// loaders are what firmware starts, as a FAT directory names it (UEFI 2.10, 3.5.1.1).
 var loaders = []struct{ name, machine string }{
 	{"BOOTRI~1EFI", riscv}, {"BOOTX64 EFI", amd64}, {"BOOTIA32EFI", i386}, {"BOOTAA64EFI", arm64}, {"BOOTLO~1EFI", "a LoongArch machine"},
 	{"SHIMX64 EFI", amd64}, {"GRUBX64 EFI", amd64}, {"BOOTMGFWEFI", amd64}, // for disks without any of those

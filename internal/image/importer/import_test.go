@@ -177,7 +177,7 @@ func TestInspect(t *testing.T) {
 			if to, err := os.ReadFile(i.Disk); err != nil || !bytes.Equal(from, to) {
 				t.Errorf("the disk differs: %v", err)
 			}
-			if used, _ := image.FolderUse(i.Dir); used > 20<<20 {
+			if used, _ := image.DirUse(i.Dir); used > 20<<20 {
 				t.Errorf("it takes %s: its holes were filled", image.Bytes(used))
 			}
 		})

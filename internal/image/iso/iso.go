@@ -6,7 +6,7 @@
 //	sectors 0–15  nothing
 //	16  primary volume descriptor     17  terminator
 //	18  path table, little endian     19  big endian
-//	20  the root folder               21… the files
+//	20  the root directory               21… the files
 //
 // The same files give the same bytes.
 package iso
@@ -31,7 +31,7 @@ const (
 	minSectors = 32 // some readers look for eight descriptors before they look at any
 )
 
-// File is one file of the root folder.
+// File is one file of the root directory.
 type File struct {
 	Name string
 	Data []byte
@@ -40,19 +40,19 @@ type File struct {
 // Write writes a file system with a label of at most 32 bytes.
 func Write(w io.Writer, label string, made time.Time, files []File) error {
 	made = made.UTC()
-	folder := append(record("\x00", root, sector, true, made, true), record("\x01", root, sector, true, made, false)...)
+	directory := append(record("\x00", root, sector, true, made, true), record("\x01", root, sector, true, made, false)...)
 	at := uint32(firstFile)
 	var body bytes.Buffer
 	for _, f := range files {
 		if f.Name == "" || len(f.Name) > 100 || strings.ContainsAny(f.Name, "/\x00") {
 			return fmt.Errorf("iso: file name %q", f.Name)
 		}
-		folder = append(folder, record(f.Name, at, uint32(len(f.Data)), false, made, false)...)
+		directory = append(directory, record(f.Name, at, uint32(len(f.Data)), false, made, false)...)
 		body.Write(f.Data)
 		body.Write(make([]byte, -len(f.Data)&(sector-1)))
 		at = firstFile + uint32(body.Len()/sector)
 	}
-	if len(folder) > sector || len(label) > 32 {
+	if len(directory) > sector || len(label) > 32 {
 		return fmt.Errorf("iso: %d files, label %q: too many or too long", len(files), label)
 	}
 	if at < minSectors {
@@ -60,7 +60,7 @@ func Write(w io.Writer, label string, made time.Time, files []File) error {
 		at = minSectors
 	}
 	for _, s := range [][]byte{make([]byte, primary*sector), volume(label, at, made), append([]byte{255}, "CD001\x01"...),
-		path(binary.LittleEndian), path(binary.BigEndian), folder} {
+		path(binary.LittleEndian), path(binary.BigEndian), directory} {
 		if _, err := w.Write(append(s, make([]byte, -len(s)&(sector-1))...)); err != nil {
 			return err
 		}
@@ -74,7 +74,7 @@ func both(b []byte, v uint32) []byte {
 	return binary.BigEndian.AppendUint32(binary.LittleEndian.AppendUint32(b, v), v)
 }
 
-// record is one entry of the folder (9.1), with Rock Ridge's behind it.
+// record is one entry of the directory (9.1), with Rock Ridge's behind it.
 func record(name string, at, size uint32, dir bool, made time.Time, self bool) []byte {
 	id, flags, mode := name, byte(0), uint32(0o100444)
 	if dir {

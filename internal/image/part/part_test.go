@@ -144,7 +144,7 @@ func large4K(t *testing.T, b []byte) []byte {
 	return out
 }
 
-// The table of a disk with sectors of 4 KiB is read, and written anew for a VM's disk: as
+// The table of a disk with sectors of 4 KiB is read, and written again for a VM's disk: as
 // the same partitions, which another program finds too.
 func TestSectors512(t *testing.T) {
 	b := large4K(t, sfdisk(t, "label: gpt\n1: start=4096, size=2048, type=linux, name=root\n15: start=2048, size=1024, type=uefi\n"))

@@ -7,7 +7,7 @@ import (
 	"io"
 )
 
-// Sectors512 writes the GPT of a disk that had sectors of 4096 bytes anew for one with
+// Sectors512 writes the GPT of a disk that had sectors of 4096 bytes again for one with
 // sectors of 512, as a VM has it. The partitions stay where they are: the new table takes
 // less room than the old one. Any other disk stays as it is.
 func Sectors512(disk interface {

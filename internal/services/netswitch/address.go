@@ -61,7 +61,7 @@ func split(addr string) (network, address string) {
 	return "tcp", addr
 }
 
-// Opens says what a dial of a switch's address opens: a folder of certificates, or none, and
+// Opens says what a dial of a switch's address opens: a directory of certificates, or none, and
 // a socket of tcp or unix.
 func Opens(addr string) (certificates, network, address string) {
 	p, _ := parse(addr)

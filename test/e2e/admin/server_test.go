@@ -196,7 +196,7 @@ func (s *serverLife) measureIdle() {
 	host := s.VM("w", "home").Primary.Node
 	sample := func() (cpu time.Duration, log, archive int64) {
 		status := lab.Must(control.NewClient(s.Path(host, "run", "vms", "home", "control.sock")).Status())
-		archive, _ = image.FolderUse(s.Path("nas"))
+		archive, _ = image.DirUse(s.Path("nas"))
 		return lab.CPUTime(s.PID(host, "home")), int64(status.LogSentBytes), archive
 	}
 	time.Sleep(30 * time.Second) // the guest writes back what is dirty

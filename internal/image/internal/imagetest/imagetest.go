@@ -208,7 +208,7 @@ func NewArchive(t *testing.T, packages []Package) *Archive {
 	return a
 }
 
-// Publish makes all files of the archive anew, signed by key.
+// Publish makes all files of the archive again, signed by key.
 func (a *Archive) Publish(packages []Package, version string, key *openpgp.Entity) {
 	a.T.Helper()
 	files := map[string][]byte{}
