@@ -214,7 +214,8 @@ func (m *Machine) Read(read func(context.Context, *etcd.Client) error) error {
 	if err != nil {
 		return err
 	}
-	cfg.Guard = ""
+	host := etcd.KeyPair(m.Path("state", local.PKIDir, local.HostPair)) // the file is for replicas, and names no key
+	cfg.Guard, cfg.Cert, cfg.Key = "", host.Cert(), host.Key()
 	c, _ := m.cluster.Etcd.On(m.cluster.ctx, m.Address).Dial(cfg) // it never fails
 	defer c.Close()
 	m.cluster.Meanwhile(func() { err = read(m.cluster.ctx, c) })

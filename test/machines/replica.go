@@ -104,8 +104,19 @@ func (r *Replica) openArbiter() *etcd.Arbiter {
 	if err != nil {
 		panic(err) // the daemon writes that file before it starts anything
 	}
-	a.Via = r.Machine.cluster.Etcd.On(r.life, r.Machine.Address)
+	a.Via = withKey{r.Machine.cluster.Etcd.On(r.life, r.Machine.Address), etcd.KeyPair(r.flag("etcd-key"))}
 	return a
+}
+
+// withKey dials with a VM's own key, as etcd.As does for a real replica.
+type withKey struct {
+	etcd.Provider
+	pair etcd.KeyPair
+}
+
+func (w withKey) Dial(cfg etcd.Config) (*etcd.Client, error) {
+	cfg.Cert, cfg.Key = w.pair.Cert(), w.pair.Key()
+	return w.Provider.Dial(cfg)
 }
 
 func (r *Replica) rehearse(a *etcd.Arbiter) {
