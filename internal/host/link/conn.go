@@ -60,13 +60,13 @@ func (c *conn) start() error {
 		return err
 	}
 	c.beat.used.Store(true)
-	l.goes(func() {
+	l.wg.Go(func() {
 		defer close(c.written)
 		c.out.write(c.done)
 	})
 	if !l.announce(news{conn: c}) { // closed in the meantime
 		c.beat.close()
-		l.goes(c.end)
+		l.wg.Go(c.end)
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func (l *Link) accept() {
 			c.Close()
 			return
 		}
-		l.goes(func() {
+		l.wg.Go(func() {
 			defer l.exit(c)
 			// A peer that is told to come again knows; it may do so for days.
 			if err := l.welcome(c); err != nil && verdictOf(err) == comeIn && l.ctx.Err() == nil {

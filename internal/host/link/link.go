@@ -165,7 +165,7 @@ func Listen(addr string, cfg Config, loop Loop) (*Link, error) {
 		return nil, fmt.Errorf("listen for the peer at %s: %w", addr, err)
 	}
 	l.welcomes.Store(true)
-	l.goes(l.accept)
+	l.wg.Go(l.accept)
 	return l, nil
 }
 
@@ -184,7 +184,7 @@ func Dial(addr string, cfg Config, loop Loop) (*Link, error) {
 		if err := l.bind(cfg.Address); err != nil {
 			return nil, fmt.Errorf("open this copy's own address %s: %w", cfg.Address, err)
 		}
-		l.goes(l.accept)
+		l.wg.Go(l.accept)
 	default:
 		if l.port, err = bindUDP(":0"); err != nil {
 			return nil, fmt.Errorf("open a UDP port for heartbeats: %w", err)
@@ -192,7 +192,7 @@ func Dial(addr string, cfg Config, loop Loop) (*Link, error) {
 	}
 	l.redial = make(chan struct{}, 1)
 	l.aim(addr, false)
-	l.goes(l.dialer)
+	l.wg.Go(l.dialer)
 	return l, nil
 }
 
@@ -222,15 +222,6 @@ func newLink(cfg Config, loop Loop) (*Link, error) {
 	rand.Read(l.id[:])
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	return l, nil
-}
-
-// goes starts a goroutine that Close waits for.
-func (l *Link) goes(f func()) {
-	l.wg.Add(1)
-	go func() {
-		defer l.wg.Done()
-		f()
-	}()
 }
 
 // Addr is the address of a listener, or of a dialer that has one; nil for others.
@@ -291,7 +282,7 @@ func (l *Link) Recv() (ev world.ChannelEvent, ok bool) {
 		case !errors.Is(err, syscall.EAGAIN):
 			l.drop()
 			c.over.Store(true) // the caller may redial as soon as it knows
-			l.goes(c.end)
+			l.wg.Go(c.end)
 			return world.ChannelEvent{Kind: world.Disconnected, Err: c.explainEnd(err)}, true
 		}
 		if c.hostIsAlive(now) {
@@ -443,7 +434,7 @@ func (l *Link) Hangup() {
 	c.out.flush()
 	l.drop()
 	l.leave(c)
-	l.goes(c.hangup)
+	l.wg.Go(c.hangup)
 }
 
 // leave makes room for another connection.
@@ -485,7 +476,7 @@ func (l *Link) discard() {
 	l.mu.Unlock()
 	for _, n := range unseen {
 		if n.conn != nil {
-			l.goes(n.conn.hangup)
+			l.wg.Go(n.conn.hangup)
 		}
 	}
 	l.closeBeats(beats)

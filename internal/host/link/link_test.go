@@ -24,9 +24,9 @@ import (
 	"tandem/internal/host"
 )
 
-// patience is how long a test waits for what must come. Nothing depends on how
+// testTimeout is how long a test waits for what must come. Nothing depends on how
 // long it takes.
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 // end is a link with its loop, and the diagnostics it gave.
 type end struct {
@@ -78,7 +78,7 @@ func (d *diagnostics) Handle(_ context.Context, r slog.Record) error {
 // await waits until the diagnostics contain all of want.
 func (d *diagnostics) await(t testing.TB, want ...string) {
 	t.Helper()
-	late := time.After(patience)
+	late := time.After(testTimeout)
 	for {
 		d.mu.Lock()
 		text := d.text.String()
@@ -156,7 +156,7 @@ func (e *end) Recv() (world.ChannelEvent, bool) {
 func TestLivenessProbe(t *testing.T) {
 	listener, dialer := pair(t, "127.0.0.1:0")
 	for _, e := range []*end{listener, dialer} {
-		for late := time.Now().Add(patience); ; e.wait() {
+		for late := time.Now().Add(testTimeout); ; e.wait() {
 			ev, ok := e.Link.Recv()
 			if ok && ev.Kind == world.HostAlive {
 				break
@@ -175,7 +175,7 @@ func TestLivenessProbe(t *testing.T) {
 // next waits for the next event.
 func (e *end) next() world.ChannelEvent {
 	e.t.Helper()
-	ev, ok := e.poll(patience)
+	ev, ok := e.poll(testTimeout)
 	if !ok {
 		e.t.Fatal("nothing comes")
 	}
@@ -216,7 +216,7 @@ func TestNeverWaits(t *testing.T) {
 	listener, dialer := testOrder(t, true)
 	dialer.say("last")
 	dialer.Close()
-	for late := time.Now().Add(patience); ; runtime.Gosched() {
+	for late := time.Now().Add(testTimeout); ; runtime.Gosched() {
 		switch ev, ok := listener.Recv(); {
 		case ok && ev.Kind == world.Packet && string(ev.Data) == "last":
 		case ok && ev.Kind == world.Disconnected:
@@ -235,7 +235,7 @@ func TestBusyCaller(t *testing.T) {
 	listener, dialer := pair(t, "127.0.0.1:0")
 	for range 100 {
 		dialer.say("found")
-		for late := time.Now().Add(patience); ; {
+		for late := time.Now().Add(testTimeout); ; {
 			if ev, ok := listener.Recv(); ok && string(ev.Data) == "found" {
 				break
 			} else if ok || time.Now().After(late) {
@@ -559,7 +559,7 @@ func TestHostilePeer(t *testing.T) {
 		c := dial()
 		c.Write(b)
 		answer := make([]byte, answerSize)
-		c.SetReadDeadline(time.Now().Add(patience))
+		c.SetReadDeadline(time.Now().Add(testTimeout))
 		n, _ := c.Read(answer)
 		return string(answer[:n])
 	}
@@ -618,7 +618,7 @@ func exchange(a, b *end) {
 	a.t.Helper()
 	for _, e := range [][2]*end{{a, b}, {b, a}} {
 		from, to := e[0], e[1]
-		late := time.Now().Add(patience)
+		late := time.Now().Add(testTimeout)
 		for {
 			from.Beat([]byte("beat"))
 			if ev, ok := to.poll(20 * time.Millisecond); ok {
@@ -637,7 +637,7 @@ func exchange(a, b *end) {
 // until sends heartbeats until an event of a kind comes of it.
 func (e *end) until(kind world.ChannelKind) {
 	e.t.Helper()
-	for late := time.Now().Add(patience); time.Now().Before(late); {
+	for late := time.Now().Add(testTimeout); time.Now().Before(late); {
 		e.Beat([]byte("probe"))
 		if ev, ok := e.poll(20 * time.Millisecond); ok && ev.Kind == kind {
 			return
@@ -699,7 +699,7 @@ func TestBackpressure(t *testing.T) {
 		dialer.Send(bytes.Repeat([]byte{byte(i)}, size))
 	}
 	dialer.Flush()
-	for last, late := -1, time.Now().Add(patience); dialer.Backlog() != last; time.Sleep(100 * time.Millisecond) {
+	for last, late := -1, time.Now().Add(testTimeout); dialer.Backlog() != last; time.Sleep(100 * time.Millisecond) {
 		last = dialer.Backlog()
 		if time.Now().After(late) {
 			t.Fatal("the backlog never stands still")

@@ -15,18 +15,13 @@ import (
 // machine, and takes longer than the timeout. A reset unpacks the kernel, and unmaps what the guest's programs had
 // mapped. Other work grows with the guest's memory, such as freezing it for a clone or a snapshot, or hashing all of
 // it. Cutting each into pieces would still miss the next such case. So one rule covers all: while a single turn lasts
-// and its thread uses CPU time, a timer repeats the last heartbeat.
+// and its thread uses CPU time, a timer repeats the last heartbeat with the next counters (ft.SpareBeats).
 //
-// The timer does not delay the detection of a stopped process, or of a loop that is blocked in the kernel. An endless
-// loop is found after 10 s. The lease is not renewed by heartbeats, so the timer can delay a failover, but can't let an
-// output leave.
+// The timer does not delay the detection of a stopped process, or of a loop that is mostly blocked in the kernel, as
+// when its host swaps. Nor does it speak for a loop that is silent on purpose, because that loop's turns are short. An
+// endless loop is found after 10 s. The lease is not renewed by heartbeats, so the timer can delay a failover, but can't
+// let an output leave.
 
-// Heartbeats come from the loop, so that a copy whose loop hangs falls silent. But one turn of the loop can be long
-// without any fault, as when a reset unpacks a kernel or gives back the mappings of many GiB. So while a turn lasts and
-// its thread keeps computing, a timer repeats the last heartbeat with the next counters (ft.SpareBeats).
-//
-// A loop that is stopped, or mostly blocked in the kernel as when its host swaps, gets no such help. Nor does one that is silent
-// on purpose, because its turns are short. Heartbeats renew no lease, so none of this lets an output leave.
 const (
 	repeatAfter = 100 * time.Millisecond // without a heartbeat of the loop's
 	repeatEvery = 25 * time.Millisecond

@@ -129,7 +129,7 @@ func (p *plugged) start(t *testing.T) *plugged {
 // recv waits for the first frame that is wanted; others belong to the host's IPv6.
 func (p *plugged) recv(t *testing.T, want func(event.Frame) bool) event.Frame {
 	t.Helper()
-	for end := time.Now().Add(patience); ; {
+	for end := time.Now().Add(testTimeout); ; {
 		for f, ok := p.Recv(); ok; f, ok = p.Recv() {
 			if want(f) {
 				return f
@@ -141,7 +141,7 @@ func (p *plugged) recv(t *testing.T, want func(event.Frame) bool) event.Frame {
 	}
 }
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 // wait sleeps as a loop does, and reports whether it was woken before the end.
 func (p *plugged) wait(end time.Time) bool {
@@ -344,7 +344,7 @@ func TestLink(t *testing.T) {
 		must(t, err)
 		until := func(up bool) {
 			t.Helper()
-			for end := time.Now().Add(patience); p.Up() != up; p.Recv() {
+			for end := time.Now().Add(testTimeout); p.Up() != up; p.Recv() {
 				if !p.wait(end) {
 					t.Fatalf("the link is not %v", up)
 				}
