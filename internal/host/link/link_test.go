@@ -559,7 +559,7 @@ func TestHostilePeer(t *testing.T) {
 		c := dial()
 		c.Write(b)
 		answer := make([]byte, answerSize)
-		c.SetReadDeadline(time.Now().Add(testTimeout))
+		_ = c.SetReadDeadline(time.Now().Add(testTimeout))
 		n, _ := c.Read(answer)
 		return string(answer[:n])
 	}

@@ -334,7 +334,7 @@ func waitStale(t *testing.T, p *Port, woken <-chan struct{}) {
 // exchange sends a message and wants it back.
 func exchange(t *testing.T, c net.Conn, message []byte) {
 	t.Helper()
-	c.SetDeadline(time.Now().Add(testTimeout))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	wrote := make(chan error, 1)
 	go func() {
 		_, err := c.Write(message)

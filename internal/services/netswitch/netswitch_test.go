@@ -102,7 +102,7 @@ func TestReach(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			conn.SetDeadline(time.Now().Add(testTimeout))
+			_ = conn.SetDeadline(time.Now().Add(testTimeout))
 			exchange(t, conn, pattern(1<<20))
 			conn.(stream).CloseWrite()
 			if n, err := conn.Read(make([]byte, 1)); err != io.EOF {
@@ -153,7 +153,7 @@ func TestTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(testTimeout))
+	_ = conn.SetDeadline(time.Now().Add(testTimeout))
 	exchange(t, conn, pattern(1<<20))
 	for addr, want := range map[string]string{
 		s.addr:                                  "no answer",
@@ -212,7 +212,7 @@ func TestForwardRefused(t *testing.T) {
 	c, err := net.Dial("tcp", s.Addrs()[0].String())
 	if err == nil { // else the reset came before Dial was done
 		defer c.Close()
-		c.SetDeadline(time.Now().Add(testTimeout))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		_, err = c.Read(make([]byte, 1))
 	}
 	if !errors.Is(err, syscall.ECONNRESET) {
@@ -296,7 +296,7 @@ func TestFailover(t *testing.T) {
 	exchange(t, client, []byte("before"))
 
 	g.plug(nil) // the primary has died
-	client.SetDeadline(time.Now().Add(testTimeout))
+	_ = client.SetDeadline(time.Now().Add(testTimeout))
 	during := pattern(100_000)
 	go client.Write(during)
 	next := dialPort(t, s.addr, primary(2), g.wake)
@@ -328,7 +328,7 @@ func dialRaw(t *testing.T, addr string, h Hello) rawPort {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(testTimeout))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	r := rawPort{c, newMessages(c)}
 	r.Write(appendHello(nil, h))
 	if m, body, err := r.in.next(); err != nil || m != messageAnswer || body[8] != byte(statusDone) {
@@ -499,7 +499,7 @@ func TestHostilePeers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.SetDeadline(time.Now().Add(testTimeout))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		c.Write(b)
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: the connection stays open", name)

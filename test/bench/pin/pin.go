@@ -25,7 +25,7 @@ func OnCPU(n int, start func() error) error {
 	if err := unix.SchedSetaffinity(0, &one); err != nil {
 		return fmt.Errorf("pin to one CPU: %w", err)
 	}
-	defer unix.SchedSetaffinity(0, &all)
+	defer func() { _ = unix.SchedSetaffinity(0, &all) }() // the thread has had these processors before
 	return start()
 }
 
