@@ -90,7 +90,7 @@ func reserve(f *os.File, k Key) error {
 	ok, err := r.register()
 	if ok {
 		if ok, err = r.hold(); !ok {
-			r.Register(k, 0)
+			_, _ = r.Register(k, 0) // the failure to hold the reservation is the one to report
 		}
 	}
 	switch {
