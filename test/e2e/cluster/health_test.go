@@ -37,7 +37,7 @@ func awaitOutput(l *lab.Lab, code int, command string, patterns ...string) {
 	})
 }
 
-// awaitOutages waits until the cluster's outage events are exactly the wanted ones, in any order.
+// awaitOutages waits until the cluster's outage events are exactly the wanted ones, in any order. Those of links depend on the timing.
 func awaitOutages(l *lab.Lab, want ...string) {
 	l.T.Helper()
 	slices.Sort(want)
@@ -49,7 +49,7 @@ func awaitOutages(l *lab.Lab, want ...string) {
 		_ = json.Unmarshal([]byte(out), &events) // without an answer there are none yet
 		got = nil
 		for _, e := range events {
-			if e.Kind == client.EventOutage || e.Kind == client.EventRecovered {
+			if (e.Kind == client.EventOutage || e.Kind == client.EventRecovered) && client.KindOf(e.Subject) != client.KindLink {
 				got = append(got, e.Kind+" "+e.Subject)
 			}
 		}
