@@ -16,6 +16,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/tier"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/filedisk"
 	"tandem/test/lab"
 )
@@ -157,7 +158,7 @@ func TestReplicatedCopies(t *testing.T) {
 	}
 	c.SameDisks("db")
 
-	c.Refused("a", "disk delete "+c.VM("a", "db").Spec.Disks[0].Address()+" --yes", "detach it first")
+	c.Refused("a", "disk delete "+volume.Parse(c.VM("a", "db").Spec.Disks[0]).Address()+" --yes", "detach it first")
 	c.Ask("a", "delete", "db", "--delete-disks", "--yes")
 	c.Until("only the disk that was kept is left", time.Minute, func() bool { return len(c.Disks("a")) == 1 })
 	kept := c.Disks("a")[0]

@@ -18,6 +18,7 @@ import (
 	"tandem/client"
 	"tandem/internal/base/certs"
 	"tandem/internal/base/tier"
+	"tandem/internal/host/volume"
 	"tandem/test/lab"
 )
 
@@ -92,7 +93,7 @@ func TestMoveToStoreWithTLS(t *testing.T) {
 	l.Ask("n1", "disk", "move", "web", "0", to, "--yes")
 	v := protected(1)
 	l.Ask("n1", "ft", "test-failover", "web", "--yes")
-	if v = protected(v.Epoch + 1); v.Spec.Disks[0].Address() != to {
+	if v = protected(v.Epoch + 1); volume.Parse(v.Spec.Disks[0]).Address() != to {
 		t.Errorf("the disk is %s", v.Spec.Disks[0])
 	}
 }

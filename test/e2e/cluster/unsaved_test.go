@@ -16,6 +16,7 @@ import (
 	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
 	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 	"tandem/test/lab"
 )
 
@@ -39,10 +40,10 @@ func TestInterruptedChanges(t *testing.T) {
 		return c.Protected("db")
 	}
 
-	disk := interrupt("disk attach db replicated,size=16M").Spec.Disks[1].Address()
+	disk := volume.Parse(interrupt("disk attach db replicated,size=16M").Spec.Disks[1]).Address()
 	con.Succeeds("printf unsaved >/dev/vdb && sync")
 	c.Refused("w", "disk delete --yes "+disk, "is a disk of the VM db")
-	if v := interrupt("disk detach db 1 --yes"); !v.Spec.Disks[1].IsEmpty() || len(v.Detached) != 1 {
+	if v := interrupt("disk detach db 1 --yes"); !volume.Parse(v.Spec.Disks[1]).IsEmpty() || len(v.Detached) != 1 {
 		c.Fatalf("after the detach, drive 1 has %s, and the detached disks are %+v", v.Spec.Disks[1], v.Detached)
 	}
 	c.Ask("w", "disk", "attach", "db", disk)
@@ -63,10 +64,10 @@ func swapDisk(l *lab.Lab, host string, change client.HardwareChange) {
 		l.Until("the primary gives up the disk", time.Minute, func() bool { return primary.EjectDisk(change.Slot) == nil })
 		return
 	}
-	file := site.DiskDir(l.Path(host, "state", "disks", "db")).Resolve(change.Disk.Address())
+	file := site.DiskDir(l.Path(host, "state", "disks", "db")).Resolve(volume.Parse(change.Disk).Address())
 	l.Must(os.WriteFile(file, make([]byte, change.Bytes), 0o600))
 	l.Must(os.Chmod(file, 0o666)) // the primary does not run as root
-	l.Until("the primary takes the disk", time.Minute, func() bool { return primary.InsertDisk(change.Slot, change.Disk.Address()) == nil })
+	l.Until("the primary takes the disk", time.Minute, func() bool { return primary.InsertDisk(change.Slot, volume.Parse(change.Disk).Address()) == nil })
 }
 
 // askWhileFrozen stops a host's daemon, and returns when a command has stored its change. The command is refused if
