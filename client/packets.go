@@ -18,7 +18,7 @@ type RoutedCard struct {
 
 // Dropped counts the packets that a VM's primary has dropped for one reason, since that copy became the primary.
 type Dropped struct {
-	Reason      string `json:"reason" jsonschema:"enum=no-rule,enum=not-ip,enum=malformed,enum=foreign-source,enum=metadata,enum=unroutable,enum=closed-network,enum=cluster-machine,enum=too-big"`
+	Reason      string `json:"reason" jsonschema:"enum=no-rule,enum=not-ip,enum=malformed,enum=foreign-source,enum=metadata,enum=unroutable,enum=closed-network,enum=cluster-machine,enum=too-big,enum=nat-full"`
 	Explanation string `json:"explanation"`
 	Packets     uint64 `json:"packets"`
 	Last        string `json:"last,omitempty"` // the protocol and the addresses of the newest

@@ -79,3 +79,17 @@ func TestVetPrivate(t *testing.T) {
 		t.Errorf("the refusals are %q and %q", chosen, given)
 	}
 }
+
+// Nobody in the network can send a guest a packet in the name of a guest that would use the tunnel.
+func TestForgedGuestIsDropped(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	s := newSite(t)
+	remote, neighbour := cardOf("198.51.100.60"), cardOf("192.0.2.60")
+	s.keep(s.card, remote, neighbour)
+	s.write(s.uplink, ping(serverMAC, routerMAC, remote.Addresses[0], guestIP), ping(serverMAC, routerMAC, neighbour.Addresses[0], guestIP))
+	if p, _ := s.next(s.guest); p.From != neighbour.Addresses[0] {
+		t.Errorf("the guest gets a packet from the network with the source %v", p.From)
+	}
+}

@@ -83,6 +83,7 @@ func (p plan) fromUplink(d route.Device) asm.Instructions {
 		for _, f := range []family{ipv4, ipv6, arp} {
 			b.ifFamily(f, func() {
 				p.dropPrivate(b, f)
+				p.dropForged(b, f)
 				for _, g := range p.publicOf(f) {
 					if f != arp {
 						b.ifIn(destination, g.net, func() {
@@ -106,6 +107,15 @@ func (p plan) fromUplink(d route.Device) asm.Instructions {
 		}
 	})
 	return b.end()
+}
+
+// dropForged drops a packet from the network that claims to go from one guest to another, whose firewall may admit the first by its name.
+// Only guests on a LAN send each other packets through an uplink.
+func (p plan) dropForged(b *builder, f family) {
+	all := p.publicOf(f)
+	if remote := slices.DeleteFunc(slices.Clone(all), func(g guest) bool { return g.onLink && !g.HasAgent }); f != arp && len(remote) > 0 {
+		b.ifAmong(source, rangesOf(remote), func() { b.ifAmong(destination, rangesOf(all), func() { b.finish(actionDrop) }) })
+	}
 }
 
 // fromTap sends what a replica has written. A replica is not trusted, so this checks the source address again.

@@ -24,6 +24,7 @@ const (
 	ClosedNetwork Reason = "closed-network"
 	Machine       Reason = "cluster-machine"
 	TooBig        Reason = "too-big"
+	NATFull       Reason = "nat-full"
 )
 
 // Explanation says what was dropped, and how to change that if it can be changed.
@@ -38,6 +39,7 @@ func (r Reason) Explanation() string {
 		ClosedNetwork: "sent by the guest to a network that is behind none of its server's uplinks, such as Docker's or a VPN",
 		Machine:       "sent by a private guest to a machine of the cluster, which would take them for its server's; give the VM a routed address for that",
 		TooBig:        "sent by the guest with more bytes than its card's MTU; the guest was told the MTU",
+		NATFull:       "sent by the guest while its NAT or its server had no room for another connection; let the guest close some, or give it a routed address",
 	}[r]
 }
 

@@ -2,8 +2,10 @@
 
 // Package firewall decides which frames reach a guest. It admits what a rule names, and the answers to what the guest has sent.
 //
-// Only the connections that the guest opens are tracked. The others pass by their rule, so no number of clients fills a table.
-// The guest's TCP connections are tracked whatever the rules say, and without rules too, so that no later rule cuts them.
+// The connections that the guest opens are tracked whatever the rules say, and without rules too, so that no later rule cuts them.
+// The others pass by their rule, so no number of clients fills that table. A second table remembers those clients whose answers
+// would look like new connections of the guest, so that they are cut off when their rule is removed. It admits nothing.
+//
 // The primary's firewall decides, and reports each change of its state. A backup's firewall only applies those changes.
 package firewall
 
@@ -23,6 +25,7 @@ type Firewall struct {
 	rules    []Rule
 	newRules bool // since the last call of Changes
 	table    table
+	clients  table // is not reported to the backups
 }
 
 // Rules returns the rules in force.
@@ -39,16 +42,17 @@ func (f *Firewall) Resume(now ft.Time) { f.table.resumed = now }
 
 // Admits reports whether a frame may reach the guest's card, and counts it otherwise.
 func (f *Firewall) Admits(card event.DeviceID, frame []byte, now ft.Time, dropped *drops.Counter) bool {
-	if len(f.rules) == 0 && f.Connections() == 0 {
-		return true
-	}
 	p := parse(frame)
 	reason := drops.NoRule
 	switch p.kind {
 	case upkeep, laterFragment: // the guest discards the fragments of a packet whose first one is missing
 		return true
 	case ordinary, echoRequest, echoReply:
-		if f.answers(card, p, now) || f.allows(p) {
+		if f.answers(card, p, now) {
+			return true
+		}
+		if f.allows(p) {
+			f.noteClient(card, p, now)
 			return true
 		}
 	case failure:
@@ -82,6 +86,30 @@ func (f *Firewall) answers(card event.DeviceID, p summary, now ft.Time) bool {
 	return true
 }
 
+// noteClient remembers the sender of a packet that a rule has admitted, if opens could be true of the guest's answers.
+func (f *Firewall) noteClient(card event.DeviceID, p summary, now ft.Time) {
+	isTCP := p.Protocol == tcp
+	if p.kind != ordinary || isDHCP(p.Protocol, p.To, p.From) || isTCP && (p.flags&(syn|ack) != syn || p.To.Port() < firstClientPort) {
+		return
+	}
+	if id := flowOf(card, p.reversed()); !f.isClient(id, now) {
+		if isTCP {
+			f.clients.enter(id, open, now)
+		} else {
+			f.clients.enter(id, answered, now)
+		}
+	}
+}
+
+// isClient reports whether a peer has opened a connection, and notes that it is in use.
+func (f *Firewall) isClient(id flow, now ft.Time) bool {
+	e := f.clients.find(id, now)
+	if f.clients.changes = f.clients.changes[:0]; e != nil {
+		f.clients.move(e, e.state, now)
+	}
+	return e != nil
+}
+
 // endedBy returns what a packet ends: ifClosed for a FIN, and ifReset for an RST.
 func endedBy(p summary, ifClosed, ifReset sides) sides {
 	switch {
@@ -103,7 +131,7 @@ func (f *Firewall) Sent(card event.DeviceID, frame []byte, now ft.Time) {
 	e := f.table.find(id, now)
 	switch {
 	case e == nil:
-		if opens(p) && (p.flags&syn != 0 || !f.allows(p.reversed())) {
+		if opens(p) && (p.flags&syn != 0 || !f.isClient(id, now) && (p.Protocol != tcp || !f.allows(p.reversed()))) {
 			f.table.add(id, now)
 		}
 	case p.flags&(fin|rst) != 0:

@@ -257,11 +257,31 @@ func TestBackupMakesRoom(t *testing.T) {
 	b.gets("the oldest", v4.in(tcp, ports(25, 0, syn|ack, "")), false)
 }
 
+// A client is cut off with its rule, however long the guest goes on sending to it. An exchange that the guest has begun stays.
+func TestRemovedRuleEndsItsClients(t *testing.T) {
+	for protocol, first := range map[byte]byte{udp: 0, tcp: syn} {
+		for _, before := range [][]string{nil, {"all"}} {
+			b := newBench(t, before...)
+			b.gets("the client's first packet", v4.in(protocol, ports(9, 51820, first, "")), true)
+			b.sends(v4.out(protocol, ports(51820, 10, first, "")))
+			b.gets("the first answer", v4.in(protocol, ports(10, 51820, first|ack, "")), true)
+			b.allow("tcp:443")
+			b.gets("the next answer", v4.in(protocol, ports(10, 51820, ack, "")), true)
+			for range 20 {
+				b.sends(v4.out(protocol, ports(51820, 9, ack, "x")))
+				b.gets("the client's next packet", v4.in(protocol, ports(9, 51820, ack, "x")), false)
+				b.now += 60 * ft.Second
+			}
+		}
+	}
+}
+
 // Without rules, a guest's clients cost no entries, and all frames pass.
 func TestNoRules(t *testing.T) {
 	b := newBench(t)
 	b.sends(v4.out(tcp, ports(40000, 25, syn, "")))
 	b.sends(v4.out(tcp, ports(50000, 9, ack, "x")))
+	b.gets("a query", v4.in(udp, ports(9, 53, 0, "")), true)
 	b.sends(v4.out(udp, ports(53, 9, 0, "")))
 	b.gets("another protocol", []byte{12: 0x88, 0xcc, 59: 0}, true)
 	b.gets("a damaged packet", []byte{12: 8, 59: 0}, true)

@@ -11,6 +11,7 @@ import (
 	"github.com/insomniacslk/dhcp/dhcpv4"
 	"github.com/insomniacslk/dhcp/dhcpv6"
 	"github.com/insomniacslk/dhcp/iana"
+	"github.com/insomniacslk/dhcp/rfc1035label"
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/packet"
@@ -60,7 +61,7 @@ func (g *gateway) handleDHCP(d packet.Datagram) bool {
 
 // lease4 answers a client that asks for an address.
 func (g *gateway) lease4(request dhcp.Request, ip netip.Addr) {
-	s := dhcp.Server{Address: g.sender4(ip), Router: gateway4(ip), Bits: 31, DNS: ofFamily(g.nameServers(), true), MTU: g.MTU,
+	s := dhcp.Server{Address: g.sender4(ip), Router: gateway4(ip), Bits: 31, DNS: ofFamily(g.nameServers(), true), Domain: domain, MTU: g.MTU,
 		LeaseTime: leaseFor(request), RenewTime: renewTime, RebindTime: rebindTime, AlwaysBroadcasts: true,
 		// A subnet of two addresses has no broadcast address of its own (RFC 3021 §2.2). Without this option, dhclient and dhcpcd take
 		// the odd address for it, and Linux refuses that as a router.
@@ -92,6 +93,7 @@ func (g *gateway) lease6(request *dhcpv6.Message, ip netip.Addr, client netip.Ad
 	if servers := ofFamily(g.nameServers(), false); len(servers) > 0 {
 		reply.AddOption(dhcpv6.OptDNS(dhcp.IPs(servers)...))
 	}
+	reply.AddOption(dhcpv6.OptDomainSearchList(&rfc1035label.Labels{Labels: []string{domain}}))
 	wanted := request.Options.OneIANA()
 	var stale []*dhcpv6.OptIAAddress // from another network
 	if wanted != nil {

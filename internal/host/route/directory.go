@@ -35,7 +35,7 @@ func NewDirectory() (d Directory) {
 // Add gives a VM's first addresses the name VM.internal.
 func (d *Directory) Add(vm string, c Config) {
 	for _, ip := range c.First() {
-		d.Names = append(d.Names, netswitch.Name{Name: vm + ".internal", IP: ip})
+		d.Names = append(d.Names, netswitch.Name{Name: vm + "." + domain, IP: ip})
 	}
 }
 

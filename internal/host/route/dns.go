@@ -10,6 +10,9 @@ import (
 
 const dnsPort = 53
 
+// domain has the names of the routed guests. DHCP makes it their search domain.
+const domain = "internal"
+
 // ownResolvers are the addresses of the gateway's resolver. They are the same on every server, and no network has them.
 var ownResolvers = []netip.Addr{netip.MustParseAddr("169.254.0.53"), netip.MustParseAddr("fd74:616e:6465:6d00::53")}
 

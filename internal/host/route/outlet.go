@@ -17,7 +17,10 @@ func (p *Port) toOutlet(f event.Frame) {
 		if g.Private {
 			cfg.Allows = leavesByEthernet
 		}
-		p.outlet, _ = cfg.Open(p.wake) // after an error the packet is lost, and the next one tries again
+		if outlet, err := cfg.Open(p.wake); err == nil { // otherwise the packet is lost, and the next one tries again
+			p.outlet = outlet
+			outlet.CountDropsIn(g.dropped)
+		}
 	}
 	if p.outlet != nil {
 		p.outlet.Send(f)

@@ -73,6 +73,7 @@ func (p userPlug) open(epoch event.Epoch) (world.Network, error) {
 	if err != nil {
 		return nil, err
 	}
+	u.CountDropsIn(p.site.Dropped())
 	return user{u}, nil
 }
 

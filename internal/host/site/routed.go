@@ -122,5 +122,5 @@ func (s *Site) Arrivals() []route.Arrival {
 	return r.port.Arrivals()
 }
 
-// Dropped returns the counter of the packets that the routed card drops. Only the replica's loop may use it.
+// Dropped returns the counter of the packets that the cards drop. Only the replica's loop may use it.
 func (s *Site) Dropped() *drops.Counter { return &s.routed.dropped }

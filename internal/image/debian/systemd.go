@@ -43,7 +43,7 @@ func (r *Rootfs) systemd(o *Options) {
 		r.Enable(file, "/etc/systemd/system/"+file)
 	}
 	if !slices.ContainsFunc(networkManagers, func(p string) bool { return r.have[p] }) {
-		r.File("/etc/systemd/network/80-ethernet.network", 0o644, "[Match]\nType=ether\nKind=!*\n\n[Network]\nDHCP=yes\n\n[DHCPv4]\nUseMTU=yes\n")
+		r.File("/etc/systemd/network/80-ethernet.network", 0o644, "[Match]\nType=ether\nKind=!*\n\n[Network]\nDHCP=yes\n\n[DHCPv4]\nUseDomains=yes\nUseMTU=yes\n\n[DHCPv6]\nUseDomains=yes\n")
 		r.Enable("systemd-networkd.service", "/usr/lib/systemd/system/systemd-networkd.service")
 	}
 }

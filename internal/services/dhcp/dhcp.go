@@ -63,7 +63,8 @@ type Server struct {
 	Router, Broadcast netip.Addr
 	Bits              int // of the subnet
 	DNS               []netip.Addr
-	MTU               int // in bytes
+	Domain            string // in which the client looks up short names; may be empty
+	MTU               int    // in bytes
 
 	LeaseTime             time.Duration
 	RenewTime, RebindTime time.Duration // 0 leaves both to the client
@@ -100,6 +101,9 @@ func (s Server) describe(p *dhcpv4.DHCPv4, ip netip.Addr) {
 	p.UpdateOption(dhcpv4.OptGeneric(dhcpv4.OptionInterfaceMTU, binary.BigEndian.AppendUint16(nil, uint16(s.MTU))))
 	if len(s.DNS) > 0 {
 		p.UpdateOption(dhcpv4.OptDNS(IPs(s.DNS)...))
+	}
+	if s.Domain != "" {
+		p.UpdateOption(dhcpv4.OptDomainName(s.Domain))
 	}
 	if ip.IsValid() {
 		p.YourIPAddr = ip.AsSlice()

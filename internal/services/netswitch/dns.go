@@ -5,7 +5,6 @@ package netswitch
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -196,12 +195,11 @@ func askResolver(ctx context.Context, network, resolver string, question []byte)
 		return nil, err
 	}
 	b := make([]byte, maxUDPReply)
-	n, err := c.Read(b)
-	if err != nil {
-		return nil, err
+	for { // like glibc, it waits on after a reply to another query
+		if n, err := c.Read(b); err != nil {
+			return nil, err
+		} else if n >= 2 && [2]byte(b) == [2]byte(question) {
+			return b[:n], nil
+		}
 	}
-	if n < 2 || [2]byte(b) != [2]byte(question) {
-		return nil, errors.New("the reply does not match the query")
-	}
-	return b[:n], nil
 }

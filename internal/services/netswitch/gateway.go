@@ -48,9 +48,9 @@ const receiveBuffer = 65535 << 3
 
 // Bounds on what guests can make the gateway hold.
 const (
-	maxFlowsTCP = 2048
-	maxFlowsUDP = 512
-	maxPending  = 256 // connections being made
+	maxFlowsTCP = 16384
+	maxFlowsUDP = 4096 // each takes one of the host's 28,232 ephemeral ports
+	maxAsking   = 256  // clients of DHCP
 )
 
 // gateway is the network's own end: a TCP/IP stack that answers for the gateway's
@@ -74,13 +74,17 @@ type gateway struct {
 	wg     sync.WaitGroup
 	asking chan struct{} // a slot per client of DHCP that waits for others' word
 	tcp    chan struct{} // a slot per flow
+	large  chan struct{} // a slot per flow with largeBuffers
 	udp    flowsUDP
+
+	largeBuffers buffers
+	refused      refusals
 }
 
 // newGateway builds the stack and starts its services. emit is called with each
 // frame that the gateway sends; it must not block and must not call inject.
 func newGateway(cfg Config, emit func(event.Frame)) (g *gateway, err error) {
-	g = newStack(cfg, emit, maxFlowsTCP, arp.NewProtocol)
+	g = newStack(cfg, emit, buffers{receiveBuffer, tcp.DefaultSendBufferSize}, arp.NewProtocol)
 	g.pool = newPool(cfg, g.start)
 	defer func() {
 		if err != nil {
@@ -97,9 +101,10 @@ func newGateway(cfg Config, emit func(event.Frame)) (g *gateway, err error) {
 }
 
 // newStack returns a gateway whose stack has IPv4 and one more protocol, and is not set up yet.
-func newStack(cfg Config, emit func(event.Frame), flows int, more stack.NetworkProtocolFactory) *gateway {
+func newStack(cfg Config, emit func(event.Frame), large buffers, more stack.NetworkProtocolFactory) *gateway {
 	g := &gateway{cfg: cfg, emit: emit, start: time.Now(), hosts: hosts{known: map[netip.Addr]host{}},
-		asking: make(chan struct{}, maxPending), tcp: make(chan struct{}, flows), udp: flowsUDP{ports: map[netip.AddrPort]*flowUDP{}}}
+		largeBuffers: large, large: make(chan struct{}, maxLarge),
+		asking: make(chan struct{}, maxAsking), tcp: make(chan struct{}, maxFlowsTCP), udp: flowsUDP{ports: map[netip.AddrPort]*flowUDP{}}}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.link = &link{mtu: uint32(cfg.MTU), mac: linkAddress(gatewayMAC), emit: emit}
 	g.stack = stack.New(stack.Options{
@@ -134,8 +139,10 @@ func (g *gateway) setUp() error {
 		{"TIME-WAIT", option(s, tcpip.TCPTimeWaitTimeoutOption(0))},
 		{"no delay", option(s, tcpip.TCPDelayEnabled(false))},
 		{"SACK", option(s, tcpip.TCPSACKEnabled(true))},
-		{"receive buffer", receiveWindow(s)[0]},
-		{"fixed buffer", receiveWindow(s)[1]},
+		// With moderation, the largest receive buffer decides the scale of the window.
+		{"receive buffer", option(s, tcpip.TCPReceiveBufferSizeRangeOption{Min: 4 << 10, Default: smallBuffers.receive, Max: g.largeBuffers.receive})},
+		{"moderation", option(s, tcpip.TCPModerateReceiveBufferOption(true))},
+		{"send buffer", option(s, tcpip.TCPSendBufferSizeRangeOption{Min: 4 << 10, Default: smallBuffers.send, Max: g.largeBuffers.send})},
 	}
 	for _, step := range steps {
 		if err := step.do(); err != nil {
@@ -143,20 +150,12 @@ func (g *gateway) setUp() error {
 		}
 	}
 	s.SetRouteTable([]tcpip.Route{{Destination: header.IPv4EmptySubnet, NIC: nic}, {Destination: header.IPv6EmptySubnet, NIC: nic}})
-	s.SetTransportProtocolHandler(tcp.ProtocolNumber, tcp.NewForwarder(s, 0, maxPending, g.acceptTCP).HandlePacket)
+	s.SetTransportProtocolHandler(tcp.ProtocolNumber, tcp.NewForwarder(s, smallBuffers.receive, 2*maxFlowsTCP, g.acceptTCP).HandlePacket)
 	s.SetTransportProtocolHandler(udp.ProtocolNumber, g.acceptUDP)
 	for _, l := range g.cfg.Leases {
 		g.knows(l.MAC, l.IP)
 	}
 	return nil
-}
-
-// receiveWindow returns the steps that fix the receive buffer.
-func receiveWindow(s *stack.Stack) [2]func() tcpip.Error {
-	return [2]func() tcpip.Error{
-		option(s, tcpip.TCPReceiveBufferSizeRangeOption{Min: 4 << 10, Default: receiveBuffer, Max: receiveBuffer}),
-		option(s, tcpip.TCPModerateReceiveBufferOption(false)),
-	}
 }
 
 // option returns a step that sets a TCP option.

@@ -6,18 +6,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
+	"slices"
+	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip"
-	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
 
+	"tandem/internal/core/drops"
+	"tandem/internal/machine/packet"
 	"tandem/internal/services/dhcp"
 )
 
@@ -44,6 +47,35 @@ func (g *gateway) outward(id stack.TransportEndpointID) (to netip.AddrPort, ok b
 	return netip.AddrPortFrom(a, id.Local.Port()), true
 }
 
+// shortages are the errors of a host that has no socket or port left.
+var shortages = []error{unix.EMFILE, unix.ENFILE, unix.EADDRNOTAVAIL, unix.ENOBUFS, unix.ENOMEM}
+
+// refuse counts a packet for which the NAT has no room.
+func (g *gateway) refuse(protocol byte, id stack.TransportEndpointID) {
+	p := drops.Packet{Protocol: protocol, From: id.Remote, To: id.Local}
+	if n := g.refused.add(p); n&(n-1) == 0 { // at each power of two
+		g.cfg.Log.Warn("the NAT is full, and refuses connections: find the guest that holds so many, or give it a routed card", "refused", n, "last", p.String())
+	}
+}
+
+// refusals hands the NAT's refusals from any goroutine to a replica's loop.
+type refusals struct {
+	total atomic.Uint64
+	last  atomic.Pointer[drops.Packet]
+	told  uint64
+}
+
+func (r *refusals) add(p drops.Packet) (total uint64) {
+	r.last.Store(&p)
+	return r.total.Add(1)
+}
+
+func (r *refusals) tell(c *drops.Counter) {
+	for total := r.total.Load(); r.told < total; r.told++ {
+		c.Count(drops.NATFull, *r.last.Load())
+	}
+}
+
 // acceptTCP opens for the guest what it asks for and joins the two connections.
 // The stack calls it on a goroutine of its own.
 func (g *gateway) acceptTCP(r *tcp.ForwarderRequest) {
@@ -53,7 +85,12 @@ func (g *gateway) acceptTCP(r *tcp.ForwarderRequest) {
 	}
 	defer g.wg.Done()
 	to, ok := g.outward(r.ID())
-	if !ok || !take(g.tcp) {
+	if !ok {
+		r.Complete(true)
+		return
+	}
+	if !take(g.tcp) {
+		g.refuse(packet.TCP, r.ID())
 		r.Complete(true)
 		return
 	}
@@ -61,6 +98,9 @@ func (g *gateway) acceptTCP(r *tcp.ForwarderRequest) {
 	d := net.Dialer{Timeout: outwardTimeout}
 	host, err := d.DialContext(g.ctx, "tcp", to.String())
 	if err != nil {
+		if slices.ContainsFunc(shortages, func(short error) bool { return errors.Is(err, short) }) {
+			g.refuse(packet.TCP, r.ID())
+		}
 		r.Complete(true)
 		return
 	}
@@ -74,21 +114,6 @@ func (g *gateway) acceptTCP(r *tcp.ForwarderRequest) {
 	g.join(host.(*net.TCPConn), newGuestConn(&wq, ep))
 }
 
-// guestConn is the stack's end of a connection with a guest.
-type guestConn struct {
-	*gonet.TCPConn
-	ep tcpip.Endpoint
-}
-
-// newGuestConn sets what lets go of a guest that was deleted, after some minutes.
-func newGuestConn(wq *waiter.Queue, ep tcpip.Endpoint) guestConn {
-	idle, interval := tcpip.KeepaliveIdleOption(60*time.Second), tcpip.KeepaliveIntervalOption(15*time.Second)
-	ep.SetSockOpt(&idle)
-	ep.SetSockOpt(&interval)
-	ep.SocketOptions().SetKeepAlive(true)
-	return guestConn{gonet.NewTCPConn(wq, ep), ep}
-}
-
 func take(slots chan struct{}) bool {
 	select {
 	case slots <- struct{}{}:
@@ -99,43 +124,6 @@ func take(slots chan struct{}) bool {
 }
 
 func give(slots chan struct{}) { <-slots }
-
-// stream is the host's end of a connection: TCP or a Unix socket.
-type stream interface {
-	net.Conn
-	CloseWrite() error
-}
-
-// reset closes a connection as one that broke.
-func reset(c stream) {
-	if t, ok := c.(*net.TCPConn); ok {
-		t.SetLinger(0)
-	}
-	c.Close()
-}
-
-// join copies both ways until both have ended. An end in one direction is passed
-// on as such; a connection that breaks is passed on as a reset.
-func (g *gateway) join(host stream, guest guestConn) {
-	defer host.Close()
-	defer guest.Close()
-	shut := func() {
-		reset(host)
-		guest.ep.Abort()
-	}
-	defer context.AfterFunc(g.ctx, shut)()
-	up := make(chan struct{})
-	go func() {
-		defer close(up)
-		if _, err := io.Copy(host, guest); err != nil || host.CloseWrite() != nil {
-			shut()
-		}
-	}()
-	if _, err := io.Copy(guest, host); err != nil || guest.CloseWrite() != nil {
-		shut()
-	}
-	<-up
-}
 
 // listenForwards binds the host's side of the forwards and starts to accept.
 func (g *gateway) listenForwards() error {

@@ -4,6 +4,7 @@ package netswitch
 
 import (
 	"fmt"
+	"log/slog"
 	"net/netip"
 
 	"gvisor.dev/gvisor/pkg/tcpip"
@@ -13,11 +14,8 @@ import (
 	"tandem/internal/machine/packet"
 )
 
-// An outlet's buffers count against the memory limit of a replica, so it has fewer and smaller ones than a switch.
-const (
-	outletFlows  = 256
-	outletBuffer = receiveBuffer / 4
-)
+// outletBuffers count against the memory limit of a replica, so they are smaller than a switch's.
+var outletBuffers = buffers{receiveBuffer / 4, receiveBuffer / 4}
 
 // Outlet describes the gateway's name server and NAT without its subnet, for a guest that gets ARP and DHCP from somebody else (package route).
 type Outlet struct {
@@ -30,7 +28,7 @@ type Outlet struct {
 // Open starts the outlet. Its frames have offloads, and the caller fills in their MAC addresses. wake is as for NewUser.
 func (o Outlet) Open(wake func()) (*User, error) {
 	u := newUser(true, wake)
-	g := newStack(Config{MTU: o.MTU}, u.arrive, outletFlows, ipv6.NewProtocol)
+	g := newStack(Config{MTU: o.MTU, Log: slog.New(slog.DiscardHandler)}, u.arrive, outletBuffers, ipv6.NewProtocol)
 	u.gateway, g.outlet, g.link.pointToPoint = g, &o, true
 	if err := g.setUpOutlet(); err != nil {
 		g.close()
@@ -43,14 +41,6 @@ func (o Outlet) Open(wake func()) (*User, error) {
 func (g *gateway) setUpOutlet() error {
 	if err := g.setUp(); err != nil {
 		return err
-	}
-	for _, limit := range []func() tcpip.Error{
-		option(g.stack, tcpip.TCPReceiveBufferSizeRangeOption{Min: 4 << 10, Default: outletBuffer, Max: outletBuffer}),
-		option(g.stack, tcpip.TCPSendBufferSizeRangeOption{Min: 4 << 10, Default: outletBuffer, Max: outletBuffer}),
-	} {
-		if err := limit(); err != nil {
-			return fmt.Errorf("network stack: buffers: %v", err)
-		}
 	}
 	for _, ip := range g.outlet.NameServers {
 		own := tcpip.ProtocolAddress{Protocol: protocolOf(ip), AddressWithPrefix: netip.PrefixFrom(ip, ip.BitLen())}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/buffer"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
@@ -58,6 +59,7 @@ func (g *gateway) acceptUDP(id stack.TransportEndpointID, p *stack.PacketBuffer)
 	guest := id.Remote
 	f := g.flowOf(guest)
 	if f == nil {
+		g.refuse(packet.UDP, id)
 		return true
 	}
 	f.knows(to, id.Local.Addr())
@@ -139,18 +141,34 @@ func (f *flowUDP) last() (used time.Time, idle time.Duration) {
 func (g *gateway) relayUDP(f *flowUDP) {
 	defer f.host.Close()
 	defer context.AfterFunc(g.ctx, func() { f.host.Close() })()
-	b := make([]byte, math.MaxUint16)
 	for {
 		used, idle := f.last()
 		_ = f.host.SetReadDeadline(used.Add(idle))
-		n, peer, err := f.host.ReadFromUDPAddrPort(b)
-		switch from, ok := f.from(peer.Addr().Unmap()); {
-		case err == nil && ok:
-			g.sendUDP(netip.AddrPortFrom(from, peer.Port()), f.guest, b[:n])
-		case err != nil && g.udp.end(f, err):
+		if err := g.relayDatagram(f); err != nil && g.udp.end(f, err) {
 			return
 		}
 	}
+}
+
+var datagrams = sync.Pool{New: func() any { return new([math.MaxUint16]byte) }}
+
+// relayDatagram waits for one answer, and passes it on. It holds no buffer while it waits.
+func (g *gateway) relayDatagram(f *flowUDP) error {
+	raw, err := f.host.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return raw.Read(func(fd uintptr) (done bool) {
+		b, _ := datagrams.Get().(*[math.MaxUint16]byte)
+		defer datagrams.Put(b)
+		n, sender, err := unix.Recvfrom(int(fd), b[:], 0)
+		if peer, ok := sender.(*unix.SockaddrInet4); ok && err == nil {
+			if from, known := f.from(netip.AddrFrom4(peer.Addr)); known {
+				g.sendUDP(netip.AddrPortFrom(from, uint16(peer.Port)), f.guest, b[:n])
+			}
+		}
+		return !errors.Is(err, unix.EAGAIN)
+	})
 }
 
 // end forgets a flow, unless its guest has sent something just now.

@@ -5,6 +5,7 @@ package netswitch
 import (
 	"net"
 
+	"tandem/internal/core/drops"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/machine/event"
 )
@@ -15,6 +16,7 @@ type User struct {
 	offloads bool
 	wake     func()
 	gateway  *gateway
+	dropped  *drops.Counter
 
 	pending []event.Frame
 	cursor  cursor
@@ -39,7 +41,7 @@ func NewUser(cfg Config, wake func()) (*User, error) {
 }
 
 func newUser(offloads bool, wake func()) *User {
-	return &User{offloads: offloads, wake: wake, kick: make(chan struct{}, 1), done: make(chan struct{})}
+	return &User{offloads: offloads, wake: wake, dropped: new(drops.Counter), kick: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
 // Addrs are the host addresses of the forwards, in the order of the Config.
@@ -90,7 +92,13 @@ func (u *User) Flush() {
 }
 
 // Recv returns a frame that has arrived.
-func (u *User) Recv() (event.Frame, bool) { return u.cursor.recv(&u.in) }
+func (u *User) Recv() (event.Frame, bool) {
+	u.gateway.refused.tell(u.dropped)
+	return u.cursor.recv(&u.in)
+}
+
+// CountDropsIn makes Recv count in c what the NAT has refused.
+func (u *User) CountDropsIn(c *drops.Counter) { u.dropped = c }
 
 // Close ends the network and its connections. No other method may be called after it.
 func (u *User) Close() error {

@@ -13,6 +13,7 @@ import (
 
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nic"
 )
 
 // limits are the control groups of this host's replicas, one for each VM, beside that of
@@ -40,6 +41,8 @@ const (
 	// checkpointMemory is what a copy on KVM may use in addition: a full log, and the largest checkpoint before it is
 	// compressed. Its cache of pages takes the place of the mappings.
 	checkpointMemory = 2 << 30
+	// natMemory is what a NAT may use in addition, when all its connections are open and their buffers are full.
+	natMemory = 2 << 30
 	// replicaThreads are those of Go's runtime: some 20 in use.
 	replicaThreads = 512
 )
@@ -80,10 +83,14 @@ func findLimits(own, mount string) (limits, error) {
 
 // memoryOf returns the memory that open is given for a copy of a VM.
 func memoryOf(spec vmspec.Spec) int64 {
+	memory := spec.Memory
 	if spec.Engine == vmspec.EngineKVM {
-		return spec.Memory + checkpointMemory
+		memory += checkpointMemory
 	}
-	return spec.Memory
+	if spec.HasCard(nic.KindPrivate) || spec.HasCard(nic.KindUser) {
+		memory += natMemory
+	}
+	return memory
 }
 
 // open makes the group of a VM's copy and returns its folder, nil if there are no
