@@ -293,9 +293,9 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// ARCHITECTURE.md names each package that imports unsafe.
+// The manual names each package that imports unsafe.
 func TestUnsafeIsListed(t *testing.T) {
-	b, err := os.ReadFile("ARCHITECTURE.md")
+	b, err := os.ReadFile("docs/internals/threads.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -303,7 +303,7 @@ func TestUnsafeIsListed(t *testing.T) {
 	section, _, _ = strings.Cut(section, "\n## ")
 	for name, p := range load(t) {
 		if p.imports["unsafe"] && !strings.Contains(section, "`"+name+"`") {
-			t.Errorf("%s imports unsafe, and ARCHITECTURE.md does not say why", name)
+			t.Errorf("%s imports unsafe, and docs/internals/threads.md does not say why", name)
 		}
 	}
 }

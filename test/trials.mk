@@ -382,7 +382,8 @@ web-and-database: tools build ## nginx and PostgreSQL in two guests keep their c
 bench-growth: build ## the CPU time of the commands and routes at the usual size and at ten times that
 	TANDEM=$(CURDIR)/$(BIN) $(GO) test -tags e2e -timeout 0 -bench . -benchtime 10x ./test/bench/growth
 
-bench-routed: build ## the request rates and the pause of a routed card beside those of a bridge, with a firewall, and between guests; as root
+bench-routed: TOOLS = iproute2 nftables wireguard-go wireguard-tools
+bench-routed: tools build ## the request rates and the pause of a routed card beside those of a bridge, with a firewall, between guests, and through the tunnel; as root
 	$(E2E)/routed -run TestMeasure
 
 bench-cluster: TOOLS = iproute2 e2fsprogs openssh-client

@@ -87,7 +87,7 @@ func replicaCommand() *cobra.Command {
 	backup.Flags().StringVar(&f.listen, "listen", "", "HOST:PORT on which this copy accepts a new backup after it has become the primary")
 	backup.Flags().BoolVar(&f.additional, "additional", false, "join beside the backups that the primary has, instead of waiting until it has none; needs --listen")
 	backup.Flags().UintVar(&f.keptMemory, "kept-memory", 0, "file descriptor with the memory of an earlier copy, which tandem node has kept; only the pages that differ are sent")
-	c.AddCommand(primary, backup, recorderCommand(), rewinderCommand(), ctlCommand())
+	c.AddCommand(primary, backup, recorderCommand(), rewinderCommand(), tunnelCommand(), ctlCommand())
 	return c
 }
 

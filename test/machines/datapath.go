@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/node/system"
+	"tandem/internal/cluster/tunnel"
 	"tandem/internal/host/route"
 )
 
@@ -50,3 +51,32 @@ func (d *daemon) VetRoute(c route.Config, _ []netip.Addr) (o datapath.Opinion) {
 	}
 	return o
 }
+
+// serverTunnel is a machine's tunnel process, which lasts until the machine loses power.
+type serverTunnel struct{ *daemon }
+
+func (d *daemon) OpenTunnel(tunnel.Process) system.Tunnel { return serverTunnel{d} }
+
+func (t serverTunnel) Keep(string, tunnel.Config) error {
+	t.machine.tunnel.Store(true)
+	return nil
+}
+
+func (t serverTunnel) Stop() { t.machine.tunnel.Store(false) }
+
+func (t serverTunnel) Connected() (servers []string) {
+	t.locked(func() {
+		for _, m := range t.machine.cluster.Machines {
+			if m != t.machine && t.machine.Tunnels(m) {
+				servers = append(servers, m.Name)
+			}
+		}
+	})
+	return servers
+}
+
+// HasTunnel reports whether a machine's tunnel process runs.
+func (m *Machine) HasTunnel() bool { return m.tunnel.Load() }
+
+// Tunnels reports whether the packets of routed guests get from one machine to another. They take the cluster's network, and need no daemon.
+func (m *Machine) Tunnels(to *Machine) bool { return m.HasTunnel() && to.HasTunnel() && m.Reaches(to) }

@@ -76,8 +76,8 @@ func (l *PlainLAN) Ask(m *Machine, q probe.Question) (o probe.Outcome) {
 	card, routed := q.Card.Route()
 	answers := func(r *Replica) bool {
 		carried := l.Carries(r.Machine, m)
-		if card.Private { // the tunnel takes the cluster's network, and needs both daemons
-			carried = r.Machine.Runs() && m.Reaches(r.Machine)
+		if card.Private {
+			carried = m.Tunnels(r.Machine)
 		}
 		return r.VM == q.VM && r.Serves() && (r.Machine == m || carried)
 	}

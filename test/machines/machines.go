@@ -95,6 +95,7 @@ type Machine struct {
 	daemon  *daemon // the last one
 	cut     bool
 	silent  atomic.Bool // it is off or cut off
+	tunnel  atomic.Bool // its tunnel process runs
 }
 
 // Run calls test in a bubble, with the lock held, and then requires that all daemons stop.
@@ -231,6 +232,7 @@ func (m *Machine) PowerOff() {
 	m.cluster.rewire()
 	m.cluster.check(os.Rename(m.Path(), m.Path()+".off"))
 	m.daemon.kill()
+	m.tunnel.Store(false)
 	for len(m.Replicas) > 0 {
 		m.Replicas[0].Kill()
 	}

@@ -4,6 +4,16 @@ package main
 
 // ofAddresses are the bugs in the agents of routed addresses, and in the commands that handle such an address.
 var ofAddresses = []mutant{
+	{"tunnel: any key is admitted", "internal/cluster/tunnel/server.go",
+		"len(state.PeerCertificates) > 0 && peer.Key == certs.KeyID(state.PeerCertificates[0])", `peer.Key != certs.KeyID(state.PeerCertificates[0])[1:]`, "./internal/cluster/tunnel", "TestStranger", ""},
+	{"tunnel: a flow's small frame overtakes its large one", "internal/cluster/tunnel/link.go",
+		"time.Since(*streamed) > orderTime", "orderTime > 0", "./internal/cluster/tunnel", "TestOrder", ""},
+	{"firewall: the guest's answer to a client opens a connection", "internal/core/firewall/firewall.go",
+		"f.noteClient(card, p, now)", "", "./test/oracle", "TestFirewall", ""},
+	{"firewall: a half-closed connection is forgotten early", "internal/core/firewall/table.go",
+		"case e.ended != 0, e.state == halfClosed:\n\t\treturn halfClosed", "case e.ended != 0:\n\t\treturn brief", "./internal/core/firewall", "TestRulesKeepOwnConnections", ""},
+	{"NAT: a port stays in TIME-WAIT", "internal/services/netswitch/gateway.go",
+		"TCPTimeWaitTimeoutOption(0)", "TCPTimeWaitTimeoutOption(time.Minute)", "./test/oracle", "TestNAT", ""},
 	{"addresses: a call continues on a server that has lost the primary", "internal/cluster/node/addresses/controller.go",
 		"== arrival.End {\n\t\t\tw.endCall()", "== arrival.End {\n\t\t\t_ = w", "./test/routed", "TestHangingCall", ""},
 	{"addresses: a call continues although its agent was replaced", "internal/cluster/node/addresses/controller.go",

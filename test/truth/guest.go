@@ -127,8 +127,8 @@ func (s *simulation) Ask(m *machines.Machine, q probe.Question) (o probe.Outcome
 	}
 	outside := s.guestIsOnline() && l.ports[s.primary].passesGuest()
 	reached := s.guestIsOnline() && i == s.primary || outside && here.passes() && !here.toGuest
-	if l.private { // the tunnel takes the cluster's network, and needs both daemons
-		reached = s.guestIsOnline() && (i == s.primary || s.isUp(i) && s.isUp(s.primary))
+	if l.private {
+		reached = s.guestIsOnline() && (i == s.primary || m.Tunnels(s.Machines[s.primary]))
 	}
 	for _, to := range q.Stations {
 		own, answers := to.IP.IsValid() && to.IP == s.guest.ip, false

@@ -361,7 +361,7 @@
       description: "Dropped counts the packets that a VM's primary has dropped for one reason, since that copy became the primary."
       required: ["reason","explanation","packets"]
       properties:
-        "reason": {"type":"string","enum":["no-rule","not-ip","malformed","foreign-source","metadata","unroutable","closed-network","cluster-machine","too-big"]}
+        "reason": {"type":"string","enum":["no-rule","not-ip","malformed","foreign-source","metadata","unroutable","closed-network","cluster-machine","too-big","nat-full"]}
         "explanation": {"type":"string"}
         "packets": {"type":"integer","format":"int64"}
         "last": {"type":"string","description":"the protocol and the addresses of the newest"}

@@ -44,6 +44,10 @@ var (
 		Means:  "Less than 10 % of a file system for disks is free. This ends at 15 %.",
 		Remedy: "Delete snapshots or old disks, or enlarge the file system.",
 		Guide:  "data/disks.md#watch-the-free-space", Commands: []string{seeSpace, "tandem snapshot list VM  # snapshots that you could delete"}})
+	NoTunnel = clusterKinds.declare("no-tunnel", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "Two servers are up, but can't pass each other the packets of routed guests. Guests on them may not reach each other, and a move may interrupt their clients.",
+		Remedy: "Let UDP port 7999 through between the servers' addresses, also in a provider's firewall.",
+		Guide:  "run/cluster.md#ports", Commands: []string{"journalctl -u tandem-node  # on both servers: whether the tunnel has started"}})
 	LinkLossy = clusterKinds.declare("link-lossy", Meaning{Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
 		Means:  "A network between two machines has lost 2 % of the probes for five minutes. This ends below 0.5 %. Probes that are lost in a row count as one.",
 		Remedy: "Check the cables, the switch ports and the load of that network.",

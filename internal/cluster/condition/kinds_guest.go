@@ -152,4 +152,4 @@ var (
 		Guide:    "run/monitoring.md#accept-a-vm-that-is-unproven", Commands: []string{seeTests, accept}})
 )
 
-const checkTunnel = "Check that the daemons reach each other, and that each server's firewall admits answers on the devices tandem-*."
+const checkTunnel = "Check that the servers reach each other at UDP port 7999, and that each server's firewall admits answers on the devices tandem-*."

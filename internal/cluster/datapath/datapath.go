@@ -45,6 +45,8 @@ type Card struct {
 type Cluster struct {
 	Self   route.ServerID
 	Others [][]netip.Addr // the known addresses of each other server
+	// HasTunnelProcess says that the tunnel endpoint belongs to that process. Otherwise Keep opens it, for Read and Write.
+	HasTunnelProcess bool
 }
 
 // State is what a server has made of one address of a card.
@@ -96,10 +98,13 @@ func (s *Server) Keep(cards []Card, cluster Cluster) (map[netip.Addr]State, erro
 		return nil, nil
 	}
 	var common error
-	if len(cards) == 0 {
+	if len(cards) == 0 || cluster.HasTunnelProcess {
 		s.shut()
 	} else {
-		common = errors.Join(s.watch(), s.open())
+		common = s.open()
+	}
+	if len(cards) > 0 {
+		common = errors.Join(s.watch(), common)
 	}
 	network, err := route.Survey()
 	if err != nil {

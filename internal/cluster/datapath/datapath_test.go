@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"tandem/internal/base/tooltest"
+	"tandem/internal/cluster/tunnel"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
@@ -77,7 +78,7 @@ func ping(to, from vswitch.MAC, source, destination netip.Addr) []byte {
 func (s *site) next(f *os.File) (p packet.IP, to vswitch.MAC) {
 	s.Helper()
 	_ = f.SetReadDeadline(time.Now().Add(time.Minute))
-	for b := make([]byte, MaxFrame); ; {
+	for b := make([]byte, tunnel.MaxFrame); ; {
 		n, err := f.Read(b)
 		if err != nil {
 			s.Fatal(err)
@@ -368,7 +369,7 @@ func TestRefusedGoesBack(t *testing.T) {
 		sent := ping(route.GatewayMAC, route.GatewayMAC, guestIP, netip.MustParseAddr(closed))
 		s.write(s.guest, sent)
 		_ = s.guest.SetReadDeadline(time.Now().Add(time.Minute))
-		for b := make([]byte, MaxFrame); !isRefused(b); {
+		for b := make([]byte, tunnel.MaxFrame); !isRefused(b); {
 			if _, err := s.guest.Read(b); err != nil {
 				t.Fatalf("the packet for %s does not come back: %v", closed, err)
 			}

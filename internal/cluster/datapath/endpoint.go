@@ -8,19 +8,14 @@ import (
 	"os"
 	"sync"
 
-	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
 )
 
-const endpointName = "tandem-door"
+// streamDevice has another name than tunnel.Device, because a daemon of release 0.11 needs it, and can't end the tunnel process.
+var streamDevice = tap.Config{Name: "tandem-door", MAC: route.GatewayMAC}
 
-// MaxFrame is the size of the largest frame that passes the tunnel endpoint, with its header.
-const MaxFrame = tap.HeaderLen + vswitch.MaxFrame
-
-// endpoint is the tap device tandem-door, this server's end of the tunnel between the servers. The daemon reads from it the packets
-// that must go to other servers, and writes to it those that come from them. Each frame begins with virtio's net header, so a
-// large TCP segment crosses the tunnel in one piece. The device exists only while the cluster has a routed card.
+// endpoint takes the place of tunnel.Device while the daemon itself carries the frames, which it does only beside a server of release 0.11.
 type endpoint struct {
 	mu      sync.Mutex
 	changed sync.Cond
@@ -40,7 +35,7 @@ func (e *endpoint) open() error {
 	if e.file != nil {
 		return nil
 	}
-	file, err := tap.OpenFile(tap.Config{Name: endpointName, MAC: route.GatewayMAC})
+	file, err := tap.OpenFile(streamDevice)
 	if err != nil {
 		return fmt.Errorf("make the device for packets of other servers: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/checksum"
 
 	"tandem/internal/base/tooltest"
+	"tandem/internal/cluster/tunnel"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
@@ -65,7 +66,7 @@ func fromGuest(source, destination netip.Addr, data byte) []byte {
 func (s *site) nextFrom(f *os.File, source netip.Addr) (p packet.IP, to vswitch.MAC) {
 	s.Helper()
 	_ = f.SetReadDeadline(time.Now().Add(time.Minute))
-	for b := make([]byte, MaxFrame); ; {
+	for b := make([]byte, tunnel.MaxFrame); ; {
 		n, err := f.Read(b)
 		if err != nil {
 			s.Fatalf("nothing comes from %v: %v", source, err)

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/cluster/tunnel"
 	"tandem/internal/host/route"
 	"tandem/internal/host/rtnl"
 )
@@ -51,7 +52,10 @@ func newGuest(network route.Network, c Card, ip netip.Addr) guest {
 }
 
 func newPlan(network route.Network, cards []Card, cluster Cluster) plan {
-	p := plan{network: network, endpoint: network.Named(endpointName), self: cluster.Self.Address(), refused: map[netip.Addr]error{}}
+	p := plan{network: network, endpoint: network.Named(streamDevice.Name), self: cluster.Self.Address(), refused: map[netip.Addr]error{}}
+	if cluster.HasTunnelProcess {
+		p.endpoint = network.Named(tunnel.Device.Name)
+	}
 	for _, c := range cards {
 		for _, ip := range c.Addresses {
 			if err := checkRange(network, c.Range(ip)); err != nil {

@@ -75,7 +75,7 @@ func (p plan) publicOf(f family) []guest {
 
 func only(ip netip.Addr) netip.Prefix { return netip.PrefixFrom(ip, ip.BitLen()) }
 
-// fromUplink takes the guests' packets out of what arrives from the network. The primary gets them if it is here, and the daemon
+// fromUplink takes the guests' packets out of what arrives from the network. The primary gets them if it is here, and the tunnel
 // otherwise. ARP requests and neighbour solicitations for a guest are only copied, because the server needs them too.
 func (p plan) fromUplink(d route.Device) asm.Instructions {
 	b := begin(actionContinue)
@@ -179,7 +179,7 @@ func rangesOf(guests []guest) (list []netip.Prefix) {
 	return list
 }
 
-// fromTunnel delivers what the daemon has received from another server: packets for a primary here, and packets of a guest
+// fromTunnel delivers what has come from another server: packets for a primary here, and packets of a guest
 // elsewhere that must leave here.
 func (p plan) fromTunnel() asm.Instructions {
 	b := begin(actionDrop)
@@ -225,7 +225,7 @@ func (p plan) stay(b *builder, f family, fromTunnel bool) {
 	p.deliver(b, f)
 }
 
-// cross passes a guest's packet to the daemon, if it is for a guest on another server. While there is no daemon, it
+// cross passes a guest's packet to the tunnel, if it is for a guest on another server. While there is no tunnel, it
 // is dropped: by an uplink it would leave unencrypted, and a router might answer it with an error.
 func (p plan) cross(b *builder, f family, from guest) {
 	for _, g := range p.guestsOf(f) {

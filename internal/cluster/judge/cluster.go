@@ -41,7 +41,7 @@ func ComponentRule(components []client.Component) (list []condition.Finding) {
 
 // clusterConditions lists the conditions that are about no single VM.
 func (sv Survey) clusterConditions(v *View, voters []string) client.Conditions {
-	found := slices.Concat(ComponentRule(v.Components), sv.spaceRule(v), damageRule("", observe.LeftoverDamage(sv.snapshot)), sv.uncheckedRule(), sv.lossRule(), sv.expiryRules(), sv.targetRule(), sv.pulseRule(v), sv.fenceRule(), sv.orderRules(), sv.upgradeRule(), sv.releaseRule(), sv.rotationRule())
+	found := slices.Concat(ComponentRule(v.Components), sv.spaceRule(v), damageRule("", observe.LeftoverDamage(sv.snapshot)), sv.uncheckedRule(), sv.lossRule(), sv.tunnelRule(), sv.expiryRules(), sv.targetRule(), sv.pulseRule(v), sv.fenceRule(), sv.orderRules(), sv.upgradeRule(), sv.releaseRule(), sv.rotationRule())
 	for _, h := range sv.nodes {
 		if !slices.ContainsFunc(found, func(f condition.Finding) bool { return f.Kind == condition.SplitBrain }) {
 			found = append(found, SplitRule(sv.snapshot.Alive[h.Name].Health)...)

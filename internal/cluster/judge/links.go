@@ -90,6 +90,20 @@ func (sv Survey) lossRule() (list []condition.Finding) {
 	return list
 }
 
+// tunnelRule finds the servers that reach each other, but can't pass the packets of routed guests.
+func (sv Survey) tunnelRule() (list []condition.Finding) {
+	misses := func(a, b client.Node) bool {
+		report := sv.reports[a.Name]
+		return report != nil && slices.Contains(report.NoTunnel, b.Name)
+	}
+	eachPair(sv.nodes, func(a, b client.Node) {
+		if between := "between " + a.Name + " and " + b.Name; misses(a, b) && misses(b, a) {
+			list = append(list, condition.Finding{Kind: condition.NoTunnel, Subject: between, Summary: "there is no tunnel " + between})
+		}
+	})
+	return list
+}
+
 // brokenLinks lists the links from a VM's primary that are down. If another network still works, the link is only
 // degraded for the VM. Links to hosts without a copy matter only while the VM lacks a backup.
 func (sv Survey) brokenLinks(i *registry.VMInfo, paired bool) (broken []client.Component) {

@@ -24,6 +24,8 @@ type Report struct {
 	Stores map[string]Space `json:"stores,omitempty"` // by address, for the stores that answer and report their space
 	Lossy  map[string]bool  `json:"lossy,omitempty"`  // by the name of each link that it has measured: whether that loses packets
 
+	NoTunnel []string `json:"no_tunnel,omitempty"` // the servers that are up, and to which it has no tunnel
+
 	Full []string `json:"full,omitempty"` // the machines that say that the drive of their state directory is full
 
 	Damage    []client.Damage   `json:"damage,omitempty"`    // that the stores have last reported

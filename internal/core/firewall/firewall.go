@@ -92,22 +92,25 @@ func (f *Firewall) noteClient(card event.DeviceID, p summary, now ft.Time) {
 	if p.kind != ordinary || isDHCP(p.Protocol, p.To, p.From) || isTCP && (p.flags&(syn|ack) != syn || p.To.Port() < firstClientPort) {
 		return
 	}
-	if id := flowOf(card, p.reversed()); !f.isClient(id, now) {
-		if isTCP {
-			f.clients.enter(id, open, now)
-		} else {
-			f.clients.enter(id, answered, now)
-		}
+	if id := flowOf(card, p.reversed()); !f.isClient(id, true, now) {
+		f.clients.enter(id, (&entry{flow: id}).stateAfterAnswer(), now)
 	}
 }
 
-// isClient reports whether a peer has opened a connection, and notes that it is in use.
-func (f *Firewall) isClient(id flow, now ft.Time) bool {
+// isClient reports whether a peer has opened a connection. That is forgotten when its rule has been gone for the idle time. A guest that
+// still sends then has heard nothing to answer, so it is opening the connection itself.
+func (f *Firewall) isClient(id flow, allowed bool, now ft.Time) bool {
 	e := f.clients.find(id, now)
-	if f.clients.changes = f.clients.changes[:0]; e != nil {
+	if f.clients.changes = f.clients.changes[:0]; e != nil && allowed {
 		f.clients.move(e, e.state, now)
 	}
 	return e != nil
+}
+
+// isAnswer reports whether the guest's packet without a SYN may be for a client. Those of TCP are known by their rule too, and so also after a failover.
+func (f *Firewall) isAnswer(id flow, p summary, now ft.Time) bool {
+	allowed := f.allows(p.reversed())
+	return allowed && p.Protocol == tcp || f.isClient(id, allowed, now)
 }
 
 // endedBy returns what a packet ends: ifClosed for a FIN, and ifReset for an RST.
@@ -131,7 +134,7 @@ func (f *Firewall) Sent(card event.DeviceID, frame []byte, now ft.Time) {
 	e := f.table.find(id, now)
 	switch {
 	case e == nil:
-		if opens(p) && (p.flags&syn != 0 || !f.isClient(id, now) && (p.Protocol != tcp || !f.allows(p.reversed()))) {
+		if opens(p) && (p.flags&syn != 0 || !f.isAnswer(id, p, now)) {
 			f.table.add(id, now)
 		}
 	case p.flags&(fin|rst) != 0:

@@ -257,7 +257,7 @@ func TestBackupMakesRoom(t *testing.T) {
 	b.gets("the oldest", v4.in(tcp, ports(25, 0, syn|ack, "")), false)
 }
 
-// A client is cut off with its rule, however long the guest goes on sending to it. An exchange that the guest has begun stays.
+// A client is cut off with its rule, although the guest goes on sending to it. An exchange that the guest has begun stays.
 func TestRemovedRuleEndsItsClients(t *testing.T) {
 	for protocol, first := range map[byte]byte{udp: 0, tcp: syn} {
 		for _, before := range [][]string{nil, {"all"}} {
@@ -267,11 +267,13 @@ func TestRemovedRuleEndsItsClients(t *testing.T) {
 			b.gets("the first answer", v4.in(protocol, ports(10, 51820, first|ack, "")), true)
 			b.allow("tcp:443")
 			b.gets("the next answer", v4.in(protocol, ports(10, 51820, ack, "")), true)
-			for range 20 {
+			for range 5 {
 				b.sends(v4.out(protocol, ports(51820, 9, ack, "x")))
 				b.gets("the client's next packet", v4.in(protocol, ports(9, 51820, ack, "x")), false)
-				b.now += 60 * ft.Second
+				b.now += 70 * ft.Second
 			}
+			b.sends(v4.out(protocol, ports(51820, 9, ack, "x")))
+			b.gets("an answer after five minutes", v4.in(protocol, ports(9, 51820, ack, "x")), protocol == udp)
 		}
 	}
 }

@@ -14,6 +14,36 @@
 // A replica is a single loop of turns. A turn drains what arrived, lets the
 // protocol decide, runs the machine for a slice of steps and hands on what the
 // slice gave rise to. Turn never waits; it says when it wants to be called again.
+//
+// # Disks
+//
+// With reads=backup the log has only the location of a read (§4.2). follow.go repeats the read over a read-only connection
+// (Site.Follow), as soon as either the log or the backup's guest mentions it, and Replayer.Ready waits for the data. The
+// primary parks later writes to those blocks until the backup has read them (writes.go). Reads that fail on the primary, or
+// that began before the backup was ready, still go through the log.
+//
+// In a cluster, each copy also has a write-intent bitmap (services/filedisk/intents.go), from which the two hosts agree on the
+// blocks to compare (offer.go). tracked.go clears the bitmap, marks a synchronized backup as current, and fails over on a disk
+// error. host/site/diskdir.go manages the files, and each daemon reports its copies to the cluster
+// (cluster/node/disks/storage.go).
+//
+// Each sector has a checksum (services/filedisk/sums.go). A verification (verify.go) has every copy read its disk, and repairs
+// those whose data is damaged. Each daemon verifies its snapshots and idle disks (cluster/node/disks/scrub.go), and a store its
+// own disks (services/store/verify.go). stall.go drops a backup that holds the VM back, and gives way to one if the primary's
+// disk hangs.
+//
+// Changes to disks reach both copies through the log:
+//
+//   - resize (resize.go). The disk grows first (event.DiskGrow), and then a Resize entry tells both guests.
+//   - attach (medium.go). The primary opens the disk (Site.Insert). A Medium entry gives both machines its size and address,
+//     which the backup notes for a failover (Site.Note).
+//   - move (move.go). core/world/mirror copies the disk. One Medium entry makes the live copy write to both places, and a
+//     second drops the old one.
+//   - snapshot (snapshot.go). A Snapshot entry fixes the step. The backup saves memory as of that step while it keeps
+//     executing (machine.Saving), and overwritten disk blocks are preserved (filedisk.Frozen) until host/snapshot has copied
+//     them.
+//   - I/O error (diskerror.go). The error is logged for the guest, or the machine pauses until the request is retried. A lack
+//     of space always pauses it (diskfull.go).
 package replica
 
 import (

@@ -158,6 +158,14 @@ func (g *gateway) setUp() error {
 	return nil
 }
 
+// receiveWindow returns the steps that fix the receive buffer of all connections.
+func receiveWindow(s *stack.Stack) [2]func() tcpip.Error {
+	return [2]func() tcpip.Error{
+		option(s, tcpip.TCPReceiveBufferSizeRangeOption{Min: 4 << 10, Default: receiveBuffer, Max: receiveBuffer}),
+		option(s, tcpip.TCPModerateReceiveBufferOption(false)),
+	}
+}
+
 // option returns a step that sets a TCP option.
 func option[T any, P interface {
 	*T

@@ -77,8 +77,7 @@ func newGuest(t *testing.T, mac vswitch.MAC, offloads bool) *guest {
 		NetworkProtocols:   []stack.NetworkProtocolFactory{ipv4.NewProtocol, arp.NewProtocol},
 		TransportProtocols: []stack.TransportProtocolFactory{tcp.NewProtocol, udp.NewProtocol},
 	})
-	for _, set := range []func() tcpip.Error{option(g.stack, tcpip.TCPModerateReceiveBufferOption(false)),
-		option(g.stack, tcpip.TCPReceiveBufferSizeRangeOption{Min: 4 << 10, Default: receiveBuffer, Max: receiveBuffer})} { // for the reason given at receiveBuffer
+	for _, set := range receiveWindow(g.stack) { // for the reason given at receiveBuffer
 		if err := set(); err != nil {
 			t.Fatal(err)
 		}

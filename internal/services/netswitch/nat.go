@@ -96,7 +96,7 @@ func (g *gateway) acceptTCP(r *tcp.ForwarderRequest) {
 	}
 	defer give(g.tcp)
 	d := net.Dialer{Timeout: outwardTimeout}
-	host, err := d.DialContext(g.ctx, "tcp", to.String())
+	conn, err := d.DialContext(g.ctx, "tcp", to.String())
 	if err != nil {
 		if slices.ContainsFunc(shortages, func(short error) bool { return errors.Is(err, short) }) {
 			g.refuse(packet.TCP, r.ID())
@@ -107,11 +107,12 @@ func (g *gateway) acceptTCP(r *tcp.ForwarderRequest) {
 	var wq waiter.Queue
 	ep, stackErr := r.CreateEndpoint(&wq)
 	r.Complete(false)
+	host, _ := conn.(*net.TCPConn)
 	if stackErr != nil {
-		host.Close()
+		reset(host)
 		return
 	}
-	g.join(host.(*net.TCPConn), newGuestConn(&wq, ep))
+	g.join(host, newGuestConn(&wq, ep))
 }
 
 func take(slots chan struct{}) bool {

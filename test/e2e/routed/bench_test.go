@@ -6,7 +6,10 @@ package routed
 
 import (
 	"fmt"
+	"os"
+	"os/exec"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -105,6 +108,68 @@ func TestMeasureFirewallAndGuests(t *testing.T) {
 		lab.Report(t, "Redis on a answers %.0f requests a second from the world, and %.0f from a protected guest on %s.", lab.Median(fromWorld), lab.Median(fromGuest), server)
 		l.Discard("a", "client")
 	}
+}
+
+// connectWireGuard has b pass the packets for 10.97.0.0/24 through wireguard-go to a, which gives them to its guests in 10.98.0.0/24.
+func connectWireGuard(l *lab.Lab) {
+	sh := func(host, script string) {
+		l.Run("ip", "netns", "exec", l.NS(host), "sh", "-ec", "cd "+l.Dir+"; wg="+l.NS(host)+"; "+script)
+	}
+	for i, m := range []string{"a", "b"} {
+		daemon := exec.Command("ip", "netns", "exec", l.NS(m), "wireguard-go", "-f", l.NS(m))
+		l.Must(daemon.Start())
+		l.T.Cleanup(func() { _, _ = daemon.Process.Signal(os.Interrupt), daemon.Wait() })
+		l.Until("WireGuard on "+m, time.Minute, func() bool { return exec.Command("ip", "netns", "exec", l.NS(m), "wg", "show", l.NS(m)).Run() == nil })
+		sh(m, fmt.Sprintf(`wg genkey | tee %s.key | wg pubkey >%[1]s.pub; wg set $wg private-key %[1]s.key listen-port 51820
+			ip link set $wg up; ip address add 10.97.0.%d/24 dev $wg; echo 1 >/proc/sys/net/ipv4/ip_forward`, m, 1+i))
+		l.Firewall(m, "table ip wg { chain out { type nat hook postrouting priority 100; ip daddr 10.97.0.0/16 masquerade; ct status dnat snat to "+l.SubnetAddress(m)+"; }; }")
+	}
+	sh("a", "wg set $wg peer $(cat b.pub) allowed-ips 10.97.0.2")
+	sh("b", "wg set $wg peer $(cat a.pub) allowed-ips 10.97.0.0/24 endpoint "+l.SubnetAddress("a")+":51820")
+	l.Firewall("a", "table ip wg { chain in { type nat hook prerouting priority -100; dnat to ip daddr map { 10.97.0.50 : 10.98.0.50, 10.97.0.51 : 10.98.0.51 }; }; }")
+}
+
+// Two clients reach one guest each, in three ways. One sends single requests, while the other is idle or stores large values, and
+// while each daemon restarts.
+func TestMeasureTunnel(t *testing.T) {
+	tier.Trial(t)
+	l := lab.NewSubnets(t)
+	l.CreateRouted("db", "10.98.0.50", "--host", "a")
+	l.CreateRouted("bulk", "10.98.0.51", "--host", "a")
+	connectWireGuard(l)
+	value := "SET large " + strings.Repeat("x", 60000)
+	for _, way := range []struct{ name, server, network string }{{"Directly", "a", "10.98.0."}, {"Through wireguard-go", "b", "10.97.0."}, {"Through the tunnel", "b", "10.98.0."}} {
+		db, bulk := way.network+"50", way.network+"51"
+		l.Batch(lab.World, "route replace "+way.network+"0/24 via "+l.SubnetAddress(way.server))
+		var many, idle, beside, stored []float64
+		for n := range 8 {
+			m, i, writer := rate(l, db+":6379", 20), rate(l, db+":6379", 1), l.DatabaseAt(bulk+":6379")
+			var values atomic.Int64
+			var writing sync.WaitGroup
+			writing.Go(func() {
+				for _, err := writer.Ask(value); err == nil; _, err = writer.Ask(value) {
+					values.Add(1)
+				}
+			})
+			b := rate(l, db+":6379", 1)
+			writer.C.Close()
+			if writing.Wait(); n >= 3 { // the translator has settled by then
+				many, idle, beside = append(many, m), append(idle, 1e6/i), append(beside, 1e6/b)
+				stored = append(stored, float64(values.Load())*float64(len(value))/1e6/roundTime.Seconds())
+			}
+		}
+		lab.Report(t, "%s, 20 clients get %.0f answers a second. One request takes %.0f µs, and %.0f µs beside a transfer of %.0f MB/s.",
+			way.name, lab.Median(many), lab.Median(idle), lab.Median(beside), lab.Median(stored))
+	}
+	writer := lab.StartCalm(l.DatabaseAt("10.98.0.50:6379"))
+	var pauses []time.Duration
+	for _, server := range []string{"a", "b", "a", "b"} {
+		writer.Gap()
+		l.RestartDaemon(server)
+		l.WriterGoesOn(writer, "after a daemon's restart")
+		pauses = append(pauses, writer.Gap())
+	}
+	lab.Report(t, "While a daemon restarts, the longest request through the tunnel takes %s.", lab.Spell(lab.Median(pauses)))
 }
 
 // guestRate is rate for clients in a guest. The server counts their requests, by this machine's clock.

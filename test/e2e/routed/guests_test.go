@@ -59,8 +59,8 @@ func watchRouter(l *lab.Lab, match string) (sawNothing func()) {
 	}
 }
 
-// Guests on servers in different subnets find each other by name, and keep their connection while each daemon restarts. The router
-// sees none of its packets.
+// Guests on servers in different subnets find each other by name, and need no daemon for their connection. The router
+// sees none of its packets. The status tells of a firewall that stops the tunnel.
 func TestGuestsBehindRouter(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -72,12 +72,23 @@ func TestGuestsBehindRouter(t *testing.T) {
 	f := follower{l, l.DatabaseAt("10.98.0.50:6379"), l.DatabaseAt("10.98.0.60:6379")}
 	lab.Must(f.copy.Ask("REPLICAOF db.internal 6379"))
 	f.follows("at first")
+	l.Batch("a", "link set eth0 gso_max_segs 1") // like a cable, it passes each datagram alone
 	for _, server := range []string{"a", "b"} {
 		l.Must(syscall.Kill(l.Daemon(server), syscall.SIGKILL))
-		lab.Must(f.leader.Ask("INCR meanwhile"))
+		f.follows("without the daemon of " + server)
 		l.StartDaemon(server)
 		f.follows("after the restart of " + server)
 	}
+	l.Firewall("b", "table ip narrow { chain in { type filter hook input priority 0; udp dport 7999 udp length > 1300 drop; }; }")
+	f.follows("on a path that has become narrower")
+	l.Firewall("b", "table ip closed { chain in { type filter hook input priority 0; udp dport 7999 drop; }; }")
+	l.Until("the status misses the tunnel", time.Minute, func() bool {
+		out, _, _ := l.Try("a", "status")
+		return strings.Contains(out, "there is no tunnel between a and b")
+	})
+	l.Firewall("b", "delete table ip closed")
+	l.AwaitWarning("a", condition.NoTunnel, false)
+	f.follows("after the firewall has gone")
 	f.connectedOnce()
 	sawNothing()
 }
@@ -124,7 +135,7 @@ func TestPrivateCard(t *testing.T) {
 	lab.Must(f.copy.Ask("REPLICAOF db.internal 6379"))
 	f.follows("at first")
 	guest := l.Console("a", "db")
-	guest.Succeeds("ping -c 1 -s 1472 web.internal")
+	guest.Succeeds("ping -c 1 -s 1472 web")
 	outward := l.Converse(guest, lab.WorldAddress)
 	outward.GoesOn("through NAT")
 	l.Until("the NAT refuses the other server's cluster port", time.Minute, func() bool {
@@ -134,17 +145,19 @@ func TestPrivateCard(t *testing.T) {
 	denyNames(l)
 	guest.Succeeds("nslookup -type=a example.com " + lab.WorldAddress + " 2>&1 | grep -q NXDOMAIN")
 
-	l.Firewall("b", `table ip deaf { chain in { type filter hook input priority 0; iifname "tandem-door" drop; }; }`)
+	l.Firewall("b", `table ip deaf { chain in { type filter hook input priority 0; iifname "tandem-tunnel" drop; }; }`)
 	l.Until("the status doubts that b reaches db", 3*time.Minute, func() bool { return l.VM(lab.Witness, "db").Conditions.Has(condition.PathUnproven) })
 	l.Firewall("b", "delete table ip deaf")
+	proven("a")
 
 	l.Must(syscall.Kill(l.Daemon("a"), syscall.SIGKILL))
 	outward.GoesOn("without the daemon")
-	l.StartDaemon("a")
-	l.Until("the tunnel is back", 3*time.Minute, func() bool { // a request on the old connection waits only 30 s
-		conn, err := l.DialFrom("b", address)
-		return err == nil && conn.Close() == nil
+	f.follows("without the daemon")
+	l.Until("the status misses only the daemon", time.Minute, func() bool {
+		out, _, _ := l.Try("b", "status")
+		return strings.Contains(out, string(condition.HostDown)) && l.VM("b", "db").GuestAnswers.Verdict == client.Yes
 	})
+	l.StartDaemon("a")
 	f.follows("after the restart of a daemon")
 
 	l.PowerOff("a")

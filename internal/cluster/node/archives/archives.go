@@ -4,6 +4,11 @@
 //
 // The host of a VM's primary ships its history (package ship), and reports in its heartbeat how far that has come. Any server can
 // read an archive (package rewind). The keys and the credentials are in etcd, where only servers can read them.
+//
+// For archive open and bisect, the process of a replay lets the guest continue instead (host/isolated). For files, a confined
+// process follows the guest's fstab (image/boot/filetree.go) and serves them to image/guestfiles, whose client lists, copies
+// and compares them, and to host/guestmount. image/putback compares a moment with the present, and has a script in the guest
+// write what differs. After each verification, host/ship/compare.go compares the newest base with the disks.
 package archives
 
 import (

@@ -2,6 +2,25 @@
 
 // Package forkcontroller runs this host's fork.Machine. It tells the machine what the host sees, stores its state, and carries out its actions.
 // All decisions are the machine's.
+//
+// Suppose that the primary's server a and the witness lose power, and that the operator runs tandem cluster dead a w on b:
+//
+//  1. Wait. The backup's claim gets no answer. Machine.Watch notes it as outlived if a is still heard on the clients' network.
+//     cluster/node/advice puts the command into the status.
+//  2. Forecast. Controller.survey collects each machine's signs of life. Machine.Assess refuses the confirmation if one of
+//     them answers. Otherwise it returns the actions, and what they leave of each VM. That is the dry run which the operator
+//     sees.
+//  3. Prepare. Machine.Confirm returns the same actions: end the outlived backups, save the records, distrust the idle disks,
+//     and stop the member of etcd.
+//  4. Restart. Machine.BeforeStart fixes the new history and the claims from before it, which are stored. node/member starts
+//     the member as the only voter. The backup's claim now succeeds, and clients are served.
+//  5. Record. Machine.AfterStart has the history and each VM's registry.Fork written to etcd, and only then forgets them.
+//     After a crash the next daemon repeats that. cluster/node/rescue then starts the VMs that had no backup waiting.
+//  6. Return. a boots, and Machine.MayStart holds its VMs until a peer query (node/peerquery). Machines know each other by
+//     keys that outlast certificates and clusters (node/keyring). cluster/fork/splitbrain finds that b is in the later
+//     history.
+//  7. Give way. a saves its records as a cluster backup, discards its log, and joins b. It compares its disks with the
+//     recorded fork, and sets them aside if they may be newer (cluster/node/disks/fork.go).
 package forkcontroller
 
 import (

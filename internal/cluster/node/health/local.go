@@ -107,6 +107,9 @@ func (hm *Monitor) UplinkAnswered(ip netip.Addr) (at time.Time, watched bool) {
 // SetDataPath stores the state of each routed address on this server.
 func (hm *Monitor) SetDataPath(states map[netip.Addr]datapath.State) { hm.wired.Store(&states) }
 
+// SetNoTunnel stores the servers that are up, and to which the tunnel of routed cards does not lead.
+func (hm *Monitor) SetNoTunnel(servers []string) { hm.untunnelled.Store(&servers) }
+
 // DataPath returns the state of a routed address on this server, which is zero before its filters and routes are set up.
 func (hm *Monitor) DataPath(ip netip.Addr) datapath.State {
 	if states := hm.wired.Load(); states != nil {

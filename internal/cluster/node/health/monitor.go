@@ -56,13 +56,14 @@ type Monitor struct {
 	read atomic.Pointer[time.Time]     // when this host last read etcd
 	own  atomic.Pointer[Own]
 
-	order   atomic.Pointer[registry.FenceOrder]
-	fencing atomic.Bool
-	command commandCheck
-	full    sync.Map                        // by machine: when it last said that its drive is full
-	lossy   atomic.Pointer[map[string]bool] // see registry.Report
-	narrow  atomic.Pointer[map[string]bool]
-	wired   atomic.Pointer[map[netip.Addr]datapath.State]
+	order       atomic.Pointer[registry.FenceOrder]
+	fencing     atomic.Bool
+	command     commandCheck
+	full        sync.Map                        // by machine: when it last said that its drive is full
+	lossy       atomic.Pointer[map[string]bool] // see registry.Report
+	narrow      atomic.Pointer[map[string]bool]
+	untunnelled atomic.Pointer[[]string]
+	wired       atomic.Pointer[map[netip.Addr]datapath.State]
 }
 
 // NewMonitor connects a Monitor to the parts that it uses.
@@ -82,6 +83,7 @@ func (hm *Monitor) Report() *registry.Report {
 	if lossy := hm.lossy.Load(); lossy != nil && len(*lossy) > 0 {
 		r.Lossy = *lossy
 	}
+	r.NoTunnel = *cmp.Or(hm.untunnelled.Load(), new([]string))
 	if gap := hm.gap.Load(); gap != nil {
 		r.Gap = *gap
 	}

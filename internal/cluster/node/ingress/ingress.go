@@ -2,21 +2,17 @@
 
 // Package ingress makes a server an ingress to all routed guests of its cluster: the server accepts their packets from the
 // network, wherever the guests run. It keeps the server's filters and routes (package datapath) in line with the records, and
-// passes packets to the other servers and back (tunnel.go). The package comment of host/route has a diagram.
+// runs the tunnel to the other servers (package tunnel). The package comment of host/route has a diagram.
 //
-// An ingress does not need to know which copy is the primary. It sends each packet to all servers with a copy, and only the
-// primary's tap takes it. So it needs no quorum, and can't be wrong during a failover.
+// # Why is each server an ingress, and not only the backup's?
 //
-// # Why is the daemon the ingress, and not the backup?
-//
-// After a move the old server has no copy for a while, or never again, and that is just when the network still delivers
-// there. The tunnel is the daemons' TLS connection, because VXLAN has no authentication, and a tunnel of datagrams
-// would cost the guest some of its MTU.
+// After a move the old server has no copy for a while, or never again, and that is just when the network still delivers there.
 package ingress
 
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"net/netip"
 	"slices"
@@ -25,6 +21,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/release"
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/node/health"
@@ -34,6 +31,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/tunnel"
 	"tandem/internal/core/ft"
 	"tandem/internal/host/route"
 )
@@ -56,19 +54,24 @@ type Ingress struct {
 	table   *processes.Table
 
 	dataPath    system.DataPath // nil until the first pass
+	tunnel      system.Tunnel
+	resolved    map[string]netip.Addr // by the name that a server has for its address
+	connected   []string              // the servers that the tunnel or a stream leads to
+	missed      map[string]time.Time  // by server: since when it has been up, and not connected
 	beaconed    time.Time
 	unconfirmed map[string]time.Time // by VM: since when its copy here has been silent, or waiting for a claim
 	dialers     map[string]dialer    // by server
 	working     sync.WaitGroup
 
-	guests atomic.Pointer[guests]
+	guests atomic.Pointer[tunnel.Table]
 	links  links
 }
 
 // New connects an Ingress to the parts that it uses.
 func New(lh *local.Host, rc *records.Records, ps *peers.Peers, hm *health.Monitor, table *processes.Table) *Ingress {
-	e := &Ingress{local: lh, records: rc, peers: ps, health: hm, table: table, dialers: map[string]dialer{}}
-	e.guests.Store(new(guests))
+	e := &Ingress{local: lh, records: rc, peers: ps, health: hm, table: table, dialers: map[string]dialer{}, resolved: map[string]netip.Addr{}}
+	e.guests.Store(new(tunnel.Table))
+	e.tunnel = lh.System.OpenTunnel(tunnel.Process{Dir: lh.Run, Command: e.tunnelCommand, StartTime: lh.System.StartTime})
 	return e
 }
 
@@ -82,25 +85,34 @@ func (e *Ingress) Keep(ctx context.Context) error {
 		e.dataPath = e.local.System.OpenDataPath(e.Changed.Raise)
 		e.working.Go(e.passOn)
 	}
-	cards, all := e.survey(s)
-	states, err := e.dataPath.Keep(cards, e.cluster(s))
+	servers := e.records.SnapshotPeers(s)
+	cluster := e.cluster(s)
+	if e.connected = e.links.connected(); cluster.HasTunnelProcess {
+		e.connected = e.tunnel.Connected()
+	}
+	cards, guests := e.survey(s)
+	if len(cards) == 0 || !cluster.HasTunnelProcess {
+		e.tunnel.Stop()
+	}
+	states, err := e.dataPath.Keep(cards, cluster)
 	if err != nil {
 		return err
 	}
-	for ip, g := range all.byAddress {
-		g.State = states[ip]
-		g.filtered = g.filtered || !g.OnLink
-		all.byAddress[ip] = g
+	for ip, g := range guests {
+		g.Filtered = g.Filtered || !states[ip].OnLink
+		guests[ip] = g
 	}
-	e.guests.Store(&all)
 	e.health.SetDataPath(states)
-	var others []client.Node
-	if len(cards) > 0 {
-		others = e.records.SnapshotPeers(s)
+	if len(cards) == 0 {
+		servers = nil
 	}
-	e.keepDialers(ctx, others)
-	e.beacon(all.byAddress)
-	return e.storeNames(s)
+	err = e.keepTunnel(ctx, cluster.HasTunnelProcess, servers, slices.Collect(maps.Values(guests)))
+	e.reportMissed(s, servers)
+	e.beacon(guests, states)
+	if len(cards) == 0 {
+		return err
+	}
+	return errors.Join(err, e.storeNames(s))
 }
 
 // knowsAll reports whether the records are complete enough that the data path of any card which they lack may be removed.
@@ -113,8 +125,8 @@ func (e *Ingress) knowsAll(s *registry.Snapshot) bool {
 }
 
 // survey lists the routed cards, and who has a copy of each.
-func (e *Ingress) survey(s *registry.Snapshot) (cards []datapath.Card, all guests) {
-	all.byAddress = map[netip.Addr]guest{}
+func (e *Ingress) survey(s *registry.Snapshot) (cards []datapath.Card, guests map[netip.Addr]tunnel.Guest) {
+	guests = map[netip.Addr]tunnel.Guest{}
 	unconfirmed := map[string]time.Time{}
 	for _, v := range s.VMs {
 		cfg, routed := v.Spec.Route()
@@ -122,11 +134,11 @@ func (e *Ingress) survey(s *registry.Snapshot) (cards []datapath.Card, all guest
 		if !routed || v.Deleted && !here {
 			continue
 		}
-		var g guest
+		g := tunnel.Guest{Private: cfg.Private}
 		for _, h := range e.records.SnapshotPeers(s) {
 			hasCopy := s.Copies[v.Name][h.Name].Alive || s.Claims[v.Name].Node == h.Name && v.Power
 			if hasCopy || e.records.Trouble() != nil { // without current records, any server may have one
-				g.copies = append(g.copies, h.Name)
+				g.Copies = append(g.Copies, h.Name)
 			}
 		}
 		if r := own.Status.Rehearsal; r != nil && r.RoutedMTU != 0 {
@@ -137,24 +149,22 @@ func (e *Ingress) survey(s *registry.Snapshot) (cards []datapath.Card, all guest
 		}
 		since, isUnconfirmed := unconfirmed[v.Name]
 		card := datapath.Card{Config: cfg, Running: own.Status.State != "", Stuck: isUnconfirmed && time.Since(since) >= stuckTime}
-		card.Announced = here && !card.Stuck || slices.ContainsFunc(g.copies, e.links.isUp)
+		card.Announced = here && !card.Stuck || slices.ContainsFunc(g.Copies, e.isConnected)
 		for _, ip := range cfg.Addresses {
-			g.filtered = s.AgentOf(v, ip).ID != ""
-			card.HasAgent = card.HasAgent || g.filtered
-			all.byAddress[ip] = g
-			if r := cfg.Range(ip); !r.IsSingleIP() {
-				all.prefixes = append(all.prefixes, prefix{r, ip})
-			}
+			g.Range, g.Filtered = cfg.Range(ip), s.AgentOf(v, ip).ID != ""
+			card.HasAgent = card.HasAgent || g.Filtered
+			guests[ip] = g
 		}
 		cards = append(cards, card)
 	}
 	e.unconfirmed = unconfirmed
-	return cards, all
+	return cards, guests
 }
 
 // cluster describes the servers. The addresses at which they get pulses are those on the guests' networks.
 func (e *Ingress) cluster(s *registry.Snapshot) (c datapath.Cluster) {
 	c.Self = route.IDOf(e.records.Self())
+	c.HasTunnelProcess = !slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return !h.Witness && release.Number(h.Release) < tunnelRelease })
 	for _, h := range e.records.SnapshotPeers(s) {
 		address, _ := netip.ParseAddr(h.Address) // a name is in no subnet
 		c.Others = append(c.Others, append([]netip.Addr{address.Unmap()}, h.PulseAddresses...))
@@ -164,16 +174,16 @@ func (e *Ingress) cluster(s *registry.Snapshot) (c datapath.Cluster) {
 
 // beacon sends a packet to each address through the network, to find out where it arrives. It skips the address of a local
 // primary on a LAN, because the server would get no answer to its ARP request for its own guest.
-func (e *Ingress) beacon(guests map[netip.Addr]guest) {
+func (e *Ingress) beacon(guests map[netip.Addr]tunnel.Guest, states map[netip.Addr]datapath.State) {
 	if time.Since(e.beaconed) < beaconEvery*9/10 {
 		return
 	}
 	e.beaconed = time.Now()
 	for _, ip := range slices.SortedFunc(maps.Keys(guests), netip.Addr.Compare) {
-		g := guests[ip]
+		g := states[ip]
 		needsBeacon := !g.OnLink
 		if !g.Primary {
-			needsBeacon = slices.ContainsFunc(g.copies, e.links.isUp)
+			needsBeacon = slices.ContainsFunc(guests[ip].Copies, e.isConnected)
 		}
 		if g.Uplink != "" && needsBeacon {
 			e.dataPath.Beacon(ip, g.Uplink)
@@ -181,7 +191,7 @@ func (e *Ingress) beacon(guests map[netip.Addr]guest) {
 	}
 }
 
-// End closes the tunnel after the last pass.
+// End closes the streams after the last pass. The tunnel process stays.
 func (e *Ingress) End() {
 	e.keepDialers(context.Background(), nil)
 	if e.dataPath != nil {

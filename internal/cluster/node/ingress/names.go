@@ -13,9 +13,6 @@ import (
 
 // storeNames tells this server's replicas the names of the routed guests, where to ask for all other names, and the machines' addresses.
 func (e *Ingress) storeNames(s *registry.Snapshot) error {
-	if len(e.guests.Load().byAddress) == 0 {
-		return nil
-	}
 	d := route.NewDirectory()
 	d.Machines = machineAddresses(s)
 	for _, v := range s.VMs {

@@ -1,279 +1,86 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// SPDX-License-Identifier: Apache-2.0
+
 package ingress
 
 import (
-	"bufio"
+	"cmp"
 	"context"
-	"encoding/binary"
-	"io"
-	"net/http"
+	"errors"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
 	"slices"
-	"sync"
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/datapath"
-	"tandem/internal/core/vswitch"
-	"tandem/internal/host/route"
-	"tandem/internal/host/tap"
-	"tandem/internal/machine/packet"
+	"tandem/internal/base/release"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/tunnel"
+	"tandem/internal/cluster/vmspec"
 )
 
-// Each server sends each other server one HTTP request, whose endless response streams the frames that are meant for the
-// requester. Each frame is preceded by its length in four bytes, and an empty frame is a keepalive. The connection is TCP, so a
-// packet of any size fits.
-const (
-	PeerRoute = "packets"
+// tunnelRelease is the first that has a tunnel process.
+const tunnelRelease release.Number = 12
 
-	aliveEvery = 500 * time.Millisecond
-	// silentTime is how long a server may be silent before the answers of its clients leave by this server's own uplink.
-	silentTime  = 3 * time.Second
-	redialPause = 200 * time.Millisecond
-	// maxQueued is how many bytes may wait for one server. Further frames are dropped, as a router would.
-	maxQueued = 4 << 20
-)
+// missedTime is how long a server may be up and not connected before the status says so.
+const missedTime = 15 * time.Second
 
-// senderAt is where a frame of the tunnel endpoint has its source MAC address.
-const senderAt = tap.HeaderLen + 6
-
-func setMark(frame []byte, m route.Mark) {
-	mac := m.MAC()
-	copy(frame[tap.HeaderLen:], route.GatewayMAC[:])
-	copy(frame[senderAt:], mac[:])
-}
-
-// passOn sends the frames that arrive at the tunnel endpoint to the servers that need them.
-func (e *Ingress) passOn() {
-	buffer := make([]byte, datapath.MaxFrame)
-	for {
-		n, err := e.dataPath.Read(buffer)
-		if err != nil {
-			return
-		}
-		if p, ok := packet.InFrame(buffer[min(n, tap.HeaderLen):n]); ok {
-			e.dispatch(buffer[:n], p)
-		}
+// keepTunnel connects this server with some others: by the tunnel process, or else by streams.
+func (e *Ingress) keepTunnel(ctx context.Context, hasProcess bool, servers []client.Node, guests []tunnel.Guest) error {
+	e.guests.Store(tunnel.NewTable(e.records.Self(), guests))
+	if !hasProcess || len(guests) == 0 {
+		e.keepDialers(ctx, servers)
+		return nil
 	}
+	e.keepDialers(ctx, nil)
+	certificate, err := os.ReadFile(e.local.PKI(local.HostPair + ".pem"))
+	key, second := os.ReadFile(e.local.PKI(local.HostPair + ".key"))
+	if err := errors.Join(err, second); err != nil {
+		return err
+	}
+	cfg := tunnel.Config{Self: e.records.Self(), Certificate: certificate, Key: key, Guests: guests}
+	for _, h := range servers {
+		cfg.Peers = append(cfg.Peers, tunnel.Peer{Name: h.Name, Address: netip.AddrPortFrom(e.resolve(ctx, h.Address), tunnel.Port), Key: h.Certificate.Key})
+	}
+	return e.tunnel.Keep(e.records.Settings().Address, cfg)
 }
 
-func (e *Ingress) dispatch(frame []byte, p packet.IP) {
-	all := e.guests.Load()
-	to, forGuest := all.of(p.To)
-	from, _ := all.of(p.From)
-	hasCopy := func(server string) bool { return slices.Contains(to.copies, server) }
-	switch mark, marked := route.MarkOf(vswitch.MAC(frame[senderAt:])); {
-	case !marked || mark.Way == route.Returned:
-		setMark(frame, route.Mark{Way: route.Forwarded, Server: route.IDOf(e.records.Self())})
-		e.links.send(frame, hasCopy)
-	case forGuest:
-		setMark(frame, route.Mark{Way: route.Passed})
-		e.links.send(frame, hasCopy) // or it is lost, because it must not leave unencrypted
-	case from.Private:
-		setMark(frame, route.Mark{})
-		e.links.send(frame, func(server string) bool { return route.IDOf(server).Address() == p.To })
-	case mark.Way == route.Everywhere && from.filtered:
-		setMark(frame, route.Mark{})
-		e.links.send(frame, func(string) bool { return true })
-	case mark.Way == route.Through:
-		setMark(frame, route.Mark{})
-		if !e.links.send(frame, func(server string) bool { return route.IDOf(server) == mark.Server && e.links.heardLately(server) }) {
-			e.leaveHere(frame)
+// resolve returns the IP address of a server. It asks for that of a name only while no link leads there.
+func (e *Ingress) resolve(ctx context.Context, address string) netip.Addr {
+	if ip, err := netip.ParseAddr(address); err == nil {
+		return ip
+	}
+	if _, known := e.resolved[address]; !known || len(e.missed) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, local.Tick)
+		defer cancel()
+		if list, err := net.DefaultResolver.LookupNetIP(ctx, "ip", address); err == nil {
+			e.resolved[address] = slices.MinFunc(list, func(a, b netip.Addr) int { return a.Unmap().Compare(b.Unmap()) }).Unmap()
 		}
 	}
+	return e.resolved[address]
 }
 
-func (e *Ingress) leaveHere(frame []byte) {
-	setMark(frame, route.Mark{})
-	_, _ = e.dataPath.Write(frame) // it may be lost like any packet
+func (e *Ingress) tunnelCommand() (*exec.Cmd, error) {
+	program, err := e.local.OwnProgram()
+	return &exec.Cmd{Path: program, Args: []string{e.local.Executable, "replica", "tunnel", "--confine", cmp.Or(e.local.Confine, "auto")},
+		Env: []string{}, Dir: "/", SysProcAttr: e.local.PrivateAccount().Attributes(nil, vmspec.Spec{})}, err
 }
 
-// links are the tunnel's ends at this server.
-type links struct {
-	mu     sync.Mutex
-	queues map[string]*queue    // by the server that reads it
-	heard  map[string]time.Time // when a server has last sent something
-}
+func (e *Ingress) isConnected(server string) bool { return slices.Contains(e.connected, server) }
 
-// queue holds the frames for one server, as they go over the connection.
-type queue struct {
-	waiting []byte
-	ready   chan struct{}
-}
-
-// send reports whether there was a server for the frame. It calls chosen with l.mu held.
-func (l *links) send(frame []byte, chosen func(server string) bool) (found bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for server, q := range l.queues {
-		if !chosen(server) {
-			continue
-		}
-		found = true
-		if len(q.waiting) < maxQueued {
-			q.waiting = append(binary.BigEndian.AppendUint32(q.waiting, uint32(len(frame))), frame...)
-		}
-		select {
-		case q.ready <- struct{}{}:
-		default:
+// reportMissed tells the status which of some servers have been up for a while, and are not connected.
+func (e *Ingress) reportMissed(s *registry.Snapshot, servers []client.Node) {
+	missed := map[string]time.Time{}
+	for _, h := range servers {
+		if _, up := s.Alive[h.Name]; up && e.records.Trouble() == nil && !e.isConnected(h.Name) {
+			missed[h.Name] = cmp.Or(e.missed[h.Name], time.Now())
 		}
 	}
-	return found
-}
-
-// heardLately needs l.mu.
-func (l *links) heardLately(server string) bool { return time.Since(l.heard[server]) < silentTime }
-
-func (l *links) isUp(server string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.queues[server] != nil && l.heardLately(server)
-}
-
-// open replaces the queue of a server.
-func (l *links) open(server string) *queue {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.queues == nil {
-		l.queues = map[string]*queue{}
-	}
-	l.queues[server] = &queue{ready: make(chan struct{}, 1)}
-	return l.queues[server]
-}
-
-func (l *links) close(server string, q *queue) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.queues[server] == q {
-		delete(l.queues, server)
-	}
-}
-
-// take exchanges a queue's bytes for an empty buffer.
-func (l *links) take(q *queue, spare []byte) (waiting []byte) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	waiting, q.waiting = q.waiting, spare[:0]
-	return waiting
-}
-
-func (l *links) hear(server string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.heard == nil {
-		l.heard = map[string]time.Time{}
-	}
-	l.heard[server] = time.Now()
-}
-
-// Serve streams frames to another server, for as long as that server is in the cluster and reads them.
-func (e *Ingress) Serve(w http.ResponseWriter, r *http.Request) {
-	peer, err := e.peers.Admitted(r.TLS)
-	if err == nil && peer.Witness {
-		err = api.Failf(http.StatusForbidden, "a witness gets no packets of guests")
-	}
-	if err != nil {
-		api.Tell(w, err)
-		return
-	}
-	q := e.links.open(peer.Name)
-	defer e.links.close(peer.Name, q)
-	out, alive := http.NewResponseController(w), time.NewTicker(aliveEvery)
-	defer alive.Stop()
-	batch := make([]byte, 4) // a keepalive
-	for err == nil {
-		if err = out.SetWriteDeadline(time.Now().Add(silentTime)); err == nil {
-			_, _ = w.Write(batch) // Flush returns the error
-			err = out.Flush()
-		}
-		select {
-		case <-r.Context().Done():
-			return
-		case <-q.ready:
-			batch = e.links.take(q, batch)
-		case <-alive.C:
-			batch = append(batch[:0], 0, 0, 0, 0)
-			if err == nil {
-				_, err = e.peers.Admitted(r.TLS)
-			}
-		}
-	}
-}
-
-// dialer keeps receiving the frames of one other server.
-type dialer struct {
-	address string
-	stop    context.CancelFunc
-}
-
-func (e *Ingress) keepDialers(ctx context.Context, others []client.Node) {
-	for server, d := range e.dialers {
-		if !slices.ContainsFunc(others, func(h client.Node) bool { return h.Name == server && h.Join == d.address }) {
-			d.stop()
-			delete(e.dialers, server)
-		}
-	}
-	for _, peer := range others {
-		if _, dials := e.dialers[peer.Name]; dials {
-			continue
-		}
-		ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
-		e.dialers[peer.Name] = dialer{peer.Join, stop}
-		e.working.Go(func() {
-			for ctx.Err() == nil {
-				e.receive(ctx, peer)
-				select {
-				case <-ctx.Done():
-				case <-time.After(redialPause):
-				}
-			}
-		})
-	}
-}
-
-// receive writes a server's frames to the tunnel endpoint until the connection fails. It reports no error, because the status has its own
-// test of the links between servers.
-func (e *Ingress) receive(ctx context.Context, peer client.Node) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	silence := time.AfterFunc(silentTime, cancel)
-	defer silence.Stop()
-	body, err := e.peers.OpenPeerStream(ctx, peer, PeerRoute)
-	if err != nil {
-		return
-	}
-	defer body.Close()
-	in, buffer := bufio.NewReaderSize(body, 64<<10), make([]byte, datapath.MaxFrame)
-	for {
-		if _, err := io.ReadFull(in, buffer[:4]); err != nil {
-			return
-		}
-		size := binary.BigEndian.Uint32(buffer)
-		if size > datapath.MaxFrame {
-			return
-		}
-		if _, err := io.ReadFull(in, buffer[:size]); err != nil {
-			return
-		}
-		silence.Reset(silentTime)
-		e.links.hear(peer.Name)
-		if e.isGuestTraffic(buffer[:size]) {
-			_, _ = e.dataPath.Write(buffer[:size]) // a packet may be lost
-		}
-	}
-}
-
-// isGuestTraffic reports whether a frame from another server is for a routed guest, or from one.
-func (e *Ingress) isGuestTraffic(frame []byte) bool {
-	p, ok := packet.InFrame(frame[min(len(frame), tap.HeaderLen):])
-	if !ok {
-		return false
-	}
-	ip := p.From
-	if mark, _ := route.MarkOf(vswitch.MAC(frame[senderAt:])); mark.Way == route.Forwarded || mark.Way == route.Passed {
-		ip = p.To
-	}
-	_, known := e.guests.Load().of(ip)
-	return known
+	e.missed = missed
+	e.health.SetNoTunnel(slices.DeleteFunc(slices.Sorted(maps.Keys(missed)), func(server string) bool { return time.Since(missed[server]) < missedTime }))
 }

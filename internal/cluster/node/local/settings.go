@@ -42,7 +42,7 @@ const (
 // Ports of replicas. A copy takes a free one.
 const (
 	FirstReplicaPort = 7400
-	LastReplicaPort  = 7999
+	LastReplicaPort  = 7998 // the next is the tunnel's
 )
 
 // Settings are what a node knows of its cluster, on its own disk.

@@ -28,6 +28,7 @@ import (
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/tunnel"
 	"tandem/internal/cluster/uplink"
 	"tandem/internal/host"
 	"tandem/internal/host/tap"
@@ -100,6 +101,7 @@ func (Linux) CheckBridge(cfg tap.Config) error                       { return ta
 func (Linux) RestoreTap(cfg tap.Config) ([]string, error)            { return tap.Restore(cfg) }
 
 func (Linux) OpenDataPath(changed func()) DataPath { return datapath.New(changed) }
+func (Linux) OpenTunnel(p tunnel.Process) Tunnel   { return &p }
 
 func (Linux) Start(cmd *exec.Cmd, ended func()) (int, error) {
 	if err := cmd.Start(); err != nil {

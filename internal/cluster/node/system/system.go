@@ -24,6 +24,7 @@ import (
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/tunnel"
 	"tandem/internal/cluster/uplink"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
@@ -66,8 +67,9 @@ type Devices interface {
 	VetRoute(c route.Config, machines []netip.Addr) datapath.Opinion
 	// DropAddress removes an address from all interfaces that have it.
 	DropAddress(netip.Addr) error
-	// Wire is datapath.New.
+	// OpenDataPath is datapath.New.
 	OpenDataPath(changed func()) DataPath
+	OpenTunnel(tunnel.Process) Tunnel
 }
 
 // DataPath is a datapath.Server. Read and Write pass one frame through its tunnel endpoint.
@@ -76,6 +78,13 @@ type DataPath interface {
 	Keep([]datapath.Card, datapath.Cluster) (map[netip.Addr]datapath.State, error)
 	Beacon(ip netip.Addr, uplink string)
 	Close()
+}
+
+// Tunnel is a tunnel.Process.
+type Tunnel interface {
+	Keep(address string, cfg tunnel.Config) error
+	Connected() []string
+	Stop()
 }
 
 // LinkWatch is a paths.Watch.

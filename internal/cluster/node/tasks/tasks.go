@@ -19,7 +19,7 @@
 //
 // A phase that can be repeated needs no journal of its own, and one test can interrupt all of them. A restore commits
 // when it stops the VM, because the guest's memory is lost then; all that needs space on the host comes before that. A
-// move, and the copying of a VM's disks, also keep their older records in etcd, because daemons of 0.5 plan by those.
+// move, and the copying of a VM's disks, also mark the VM's record, because the planner reads no tasks.
 //
 // # Why is a conflicting task refused, and not queued?
 //

@@ -1,0 +1,208 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// SPDX-License-Identifier: Apache-2.0
+
+package tunnel
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"tandem/internal/base/certs"
+	"tandem/internal/host/route"
+	"tandem/internal/host/tap"
+	"tandem/internal/machine/packet"
+)
+
+var guestIP, clientIP = netip.MustParseAddr("192.0.2.50"), netip.MustParseAddr("198.51.100.7")
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// narrowSocket drops what is larger than leastPacket, and keeps all that it sends.
+type narrowSocket struct {
+	net.PacketConn
+	mu   sync.Mutex
+	sent []byte
+}
+
+func (s *narrowSocket) WriteTo(b []byte, to net.Addr) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.sent = append(s.sent, b...); len(b) > leastPacket {
+		return len(b), nil
+	}
+	return s.PacketConn.WriteTo(b, to)
+}
+
+// testServer runs a Server on loopback. The test is its daemon, and has the other end of its device.
+type testServer struct {
+	*testing.T
+	Peer
+	cfg     Config
+	daemon  Process
+	socket  *narrowSocket
+	filters *os.File
+	stop    func()
+}
+
+func newServer(t *testing.T, name string) *testServer {
+	s := &testServer{T: t, Peer: Peer{Name: name, Address: netip.MustParseAddrPort("127.0.0.1:0")}, daemon: Process{Dir: t.TempDir()}}
+	s.cfg = Config{Self: name, Guests: []Guest{{Range: netip.PrefixFrom(guestIP, 32), Copies: []string{"b"}}}}
+	s.newKey()
+	s.start()
+	return s
+}
+
+func (s *testServer) newKey() {
+	var err error
+	if s.cfg.Certificate, s.cfg.Key, err = must(certs.NewCA("any")).Issue(s.Peer.Name); err != nil {
+		s.Fatal(err)
+	}
+	s.Key = certs.KeyID(must(certs.Parse(s.cfg.Certificate))[0])
+}
+
+func (s *testServer) start() {
+	pair := must(unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0))
+	s.filters, s.socket = os.NewFile(uintptr(pair[0]), "filters"), &narrowSocket{PacketConn: must(net.ListenPacket("udp", s.Address.String()))}
+	s.Address = netip.MustParseAddrPort(s.socket.LocalAddr().String())
+	server := &Server{Device: os.NewFile(uintptr(pair[1]), "device"), Socket: s.socket, Control: must(net.Listen("unix", s.daemon.file("sock")))}
+	ctx, cancel := context.WithCancel(context.Background())
+	done, filters := make(chan error), s.filters
+	go func() { done <- server.Run(ctx) }()
+	s.stop = sync.OnceFunc(func() {
+		if cancel(); !errors.Is(<-done, context.Canceled) {
+			s.Error("the server has ended by itself")
+		}
+		filters.Close()
+	})
+	s.Cleanup(s.stop)
+}
+
+func (s *testServer) knows(peers ...Peer) {
+	s.cfg.Peers = peers
+	must(s.daemon.ask(&s.cfg))
+}
+
+func frameFor(to netip.Addr, port uint16, text string, size int) []byte {
+	d := packet.Datagram{From: netip.AddrPortFrom(clientIP, port), To: netip.AddrPortFrom(to, 9), Data: bytes.Repeat([]byte(text), size)[:size]}
+	return append(make([]byte, tap.HeaderLen), d.Frame(route.GatewayMAC, [6]byte{2})...)
+}
+
+func (s *testServer) next(wait time.Duration) []byte {
+	frame := make([]byte, MaxFrame)
+	_ = s.filters.SetReadDeadline(time.Now().Add(wait))
+	n, _ := s.filters.Read(frame) // there may be none
+	return frame[:n]
+}
+
+func samePacket(a, b []byte) bool {
+	const at = tap.HeaderLen + packet.EthernetLen
+	return len(a) == len(b) && bytes.Equal(a[at:], b[at:])
+}
+
+// reaches sends a frame until it arrives.
+func (s *testServer) reaches(to *testServer, text string, size int) {
+	s.Helper()
+	frame := frameFor(guestIP, 1, text, size)
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+		must(s.filters.Write(frame))
+		for got := to.next(100 * time.Millisecond); len(got) > 0; got = to.next(100 * time.Millisecond) {
+			if samePacket(got, frame) {
+				return
+			}
+		}
+	}
+	s.Fatalf("%d bytes do not arrive %s", size, text)
+}
+
+func newPair(t *testing.T) (a, b *testServer) {
+	t.Parallel()
+	a, b = newServer(t, "a"), newServer(t, "b")
+	a.knows(b.Peer)
+	b.knows(a.Peer)
+	a.reaches(b, "at first", 100)
+	return a, b
+}
+
+// Frames of any size arrive whole and encrypted, even on the narrowest path.
+func TestSizes(t *testing.T) {
+	a, b := newPair(t)
+	for _, size := range []int{1, maxDatagram - 60, maxDatagram, 1472, 9000, 65507} {
+		a.reaches(b, "a secret", size)
+	}
+	if a.stop(); bytes.Contains(a.socket.sent, []byte("a secret")) {
+		t.Error("a frame has left unencrypted")
+	}
+}
+
+// A flow's small frame stays behind its large one.
+func TestOrder(t *testing.T) {
+	l := newLink(nil, Peer{})
+	large, tail := frameFor(guestIP, 1, "x", 60000), frameFor(guestIP, 1, "x", 10)
+	other := tail
+	for port := uint16(2); flowOf(other) == flowOf(large); port++ {
+		other = frameFor(guestIP, port, "x", 10)
+	}
+	l.send(large)
+	l.streamed[flowOf(large)] = time.Now().Add(time.Hour) // however slow this test is
+	l.send(tail)
+	l.send(other)
+	if len(l.large) != 2 || len(l.small) != 1 || !bytes.Equal(<-l.small, other) {
+		t.Errorf("%d frames wait for streams", len(l.large))
+	}
+}
+
+// The link returns after a restart and after a change of keys. Only one server needs to reach the other's port.
+func TestLinkReturns(t *testing.T) {
+	a, b := newPair(t)
+	b.stop()
+	b.start()
+	b.knows(a.Peer)
+	a.reaches(b, "after a restart", 2000)
+	b.newKey()
+	b.knows(a.Peer)
+	a.knows(Peer{Name: "b", Key: b.Key})
+	a.reaches(b, "after a rotation", 100)
+}
+
+// A server that was removed gets no frames and can send none, although it still has its key.
+func TestStranger(t *testing.T) {
+	a, b := newPair(t)
+	c := newServer(t, "c")
+	c.knows(b.Peer)
+	b.knows(c.Peer)
+	for slices.Contains(b.daemon.Connected(), "a") {
+		time.Sleep(time.Millisecond)
+	}
+	stranger := frameFor(guestIP, 1, "from the stranger", 200)
+	for range 10 { // it dials meanwhile
+		must(a.filters.Write(stranger))
+		if samePacket(b.next(redialPause), stranger) {
+			t.Fatal("the stranger's frame arrives")
+		}
+	}
+	c.reaches(b, "from a member", 100)
+}
+
+// Without its daemon, the tunnel also sends to a server that may have got a copy since.
+func TestOutdatedTable(t *testing.T) {
+	a, b := newPair(t)
+	a.cfg.Guests[0].Copies = nil
+	a.knows(b.Peer)
+	a.reaches(b, "without the daemon", 100)
+}
