@@ -129,20 +129,21 @@ func connectWireGuard(l *lab.Lab) {
 	l.Firewall("a", "table ip wg { chain in { type nat hook prerouting priority -100; dnat to ip daddr map { 10.97.0.50 : 10.98.0.50, 10.97.0.51 : 10.98.0.51 }; }; }")
 }
 
-// Two clients reach one guest each, in three ways. One sends single requests, while the other is idle or stores large values, and
+// Two clients reach one guest each, in three ways. One sends single requests, while the other is idle or sends large ones, and
 // while each daemon restarts.
 func TestMeasureTunnel(t *testing.T) {
 	tier.Trial(t)
 	l := lab.NewSubnets(t)
+	l.Batch(lab.World, "route add 10.98.0.0/24 via "+l.SubnetAddress("a"))
+	connectWireGuard(l)
 	l.CreateRouted("db", "10.98.0.50", "--host", "a")
 	l.CreateRouted("bulk", "10.98.0.51", "--host", "a")
-	connectWireGuard(l)
-	value := "SET large " + strings.Repeat("x", 60000)
+	value := "*2\r\n$6\r\nEXISTS\r\n$500000\r\n" + strings.Repeat("x", 500000)
 	for _, way := range []struct{ name, server, network string }{{"Directly", "a", "10.98.0."}, {"Through wireguard-go", "b", "10.97.0."}, {"Through the tunnel", "b", "10.98.0."}} {
 		db, bulk := way.network+"50", way.network+"51"
 		l.Batch(lab.World, "route replace "+way.network+"0/24 via "+l.SubnetAddress(way.server))
 		var many, idle, beside, stored []float64
-		for n := range 8 {
+		for n := range 6 {
 			m, i, writer := rate(l, db+":6379", 20), rate(l, db+":6379", 1), l.DatabaseAt(bulk+":6379")
 			var values atomic.Int64
 			var writing sync.WaitGroup
@@ -153,7 +154,7 @@ func TestMeasureTunnel(t *testing.T) {
 			})
 			b := rate(l, db+":6379", 1)
 			writer.C.Close()
-			if writing.Wait(); n >= 3 { // the translator has settled by then
+			if writing.Wait(); n > 0 { // the translator has settled by then
 				many, idle, beside = append(many, m), append(idle, 1e6/i), append(beside, 1e6/b)
 				stored = append(stored, float64(values.Load())*float64(len(value))/1e6/roundTime.Seconds())
 			}
