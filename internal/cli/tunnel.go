@@ -5,8 +5,6 @@
 package cli
 
 import (
-	"runtime"
-
 	"github.com/spf13/cobra"
 
 	"tandem/internal/cluster/tunnel"
@@ -28,7 +26,6 @@ func tunnelCommand() *cobra.Command {
 			if err := sandbox.enter(confine.Needs{Isolated: true}); err != nil {
 				return err
 			}
-			runtime.GOMAXPROCS(1) // a frame passes several goroutines, and waking a thread for each costs more than their work
 			return server.Run(c.Context())
 		}}
 	sandbox.add(c.Flags())

@@ -5,9 +5,9 @@ package main
 // ofAddresses are the bugs in the agents of routed addresses, and in the commands that handle such an address.
 var ofAddresses = []mutant{
 	{"tunnel: any key is admitted", "internal/cluster/tunnel/server.go",
-		"len(state.PeerCertificates) > 0 && peer.Key == certs.KeyID(state.PeerCertificates[0])", `peer.Key != certs.KeyID(state.PeerCertificates[0])[1:]`, "./internal/cluster/tunnel", "TestStranger", ""},
+		"peer.Key == hex.EncodeToString(key)", "peer.Key != hex.EncodeToString(key)[1:]", "./internal/cluster/tunnel", "TestStranger", ""},
 	{"tunnel: a flow's small frame overtakes its large one", "internal/cluster/tunnel/link.go",
-		"time.Since(*streamed) > orderTime", "orderTime > 0", "./internal/cluster/tunnel", "TestOrder", ""},
+		" && !ln.isBusy()", "", "./internal/cluster/tunnel", "TestOrder", ""},
 	{"firewall: the guest's answer to a client opens a connection", "internal/core/firewall/firewall.go",
 		"f.noteClient(card, p, now)", "", "./test/oracle", "TestFirewall", ""},
 	{"firewall: a half-closed connection is forgotten early", "internal/core/firewall/table.go",

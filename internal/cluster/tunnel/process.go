@@ -14,10 +14,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"syscall"
 	"time"
 
+	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/base/atomicfile"
@@ -47,7 +49,27 @@ func Inherit() (*Server, error) {
 	if err := errors.Join(err, second, unix.SetNonblock(deviceFD, true)); err != nil {
 		return nil, fmt.Errorf("only tandem node can start this command: %w", err)
 	}
-	return &Server{Device: os.NewFile(deviceFD, Device.Name), Socket: conn, Control: listener}, nil
+	udp, _ := conn.(*net.UDPConn)
+	return &Server{Device: os.NewFile(deviceFD, Device.Name), Socket: pace(udp), Control: listener}, nil
+}
+
+// pacedSocket leaves a burst in the kernel's buffer until it is its turn. The QUIC library keeps only 128 datagrams that were received
+// and not yet taken, and drops the rest.
+type pacedSocket struct {
+	*net.UDPConn
+	batches *ipv4.PacketConn
+}
+
+// pace also gives the process a single thread. That also saves time, because waking a thread for each goroutine that a frame passes costs more than its work.
+func pace(conn *net.UDPConn) pacedSocket {
+	runtime.GOMAXPROCS(1)
+	return pacedSocket{conn, ipv4.NewPacketConn(conn)}
+}
+
+// ReadBatch lets the other goroutines deliver the last batch first. A packet has room for 18 of the smallest frames.
+func (s pacedSocket) ReadBatch(batch []ipv4.Message, flags int) (int, error) {
+	runtime.Gosched()
+	return s.batches.ReadBatch(batch[:min(len(batch), 4)], flags)
 }
 
 // Process is a daemon's handle of its server's tunnel process, which an earlier daemon may have started. One goroutine uses it.

@@ -6,12 +6,17 @@ package tunnel
 
 import (
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"math/big"
 	"net"
 	"slices"
 	"sync"
@@ -21,7 +26,6 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"tandem/internal/base/async"
-	"tandem/internal/base/certs"
 )
 
 const (
@@ -44,7 +48,7 @@ type Server struct {
 	working   sync.WaitGroup
 
 	mu      sync.Mutex
-	own     *tls.Certificate
+	seed    []byte
 	peers   map[Peer]context.CancelFunc // which ends the dialing and the links
 	links   map[string][]*link          // by server; the last is the newest, and sends
 	expires *time.Timer
@@ -123,9 +127,7 @@ func (s *Server) configure(ctx context.Context, cfg *Config) []string {
 	if cfg != nil {
 		s.expires.Reset(configTime)
 		s.table.Store(NewTable(cfg.Self, cfg.Guests))
-		if own, err := tls.X509KeyPair(cfg.Certificate, cfg.Key); err == nil { // a rotation replaces one file after the other
-			s.own = &own
-		}
+		s.seed = cfg.Key
 		s.keepPeers(ctx, cfg.Peers)
 	}
 	return slices.Sorted(maps.Keys(s.links))
@@ -208,23 +210,29 @@ func (s *Server) add(ctx context.Context, conn *quic.Conn) {
 
 // holder returns the server whose key the other end has proved to have. It needs s.mu.
 func (s *Server) holder(state tls.ConnectionState) (Peer, error) {
+	var key ed25519.PublicKey
+	if len(state.PeerCertificates) > 0 {
+		key, _ = state.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
+	}
 	for peer := range s.peers {
-		if len(state.PeerCertificates) > 0 && peer.Key == certs.KeyID(state.PeerCertificates[0]) {
+		if key != nil && peer.Key == hex.EncodeToString(key) {
 			return peer, nil
 		}
 	}
 	return Peer{}, errors.New("only the cluster's servers may use the tunnel")
 }
 
-// tlsConfig serves both ends. It checks the key and not the certificate, which may expire while a daemon is stopped.
+// tlsConfig serves both ends. A certificate only carries its key.
 func (s *Server) tlsConfig() *tls.Config {
 	own := func() (*tls.Certificate, error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.own == nil {
+		if len(s.seed) != ed25519.SeedSize {
 			return nil, errors.New("the tunnel has no key yet")
 		}
-		return s.own, nil
+		key, template := ed25519.NewKeyFromSeed(s.seed), &x509.Certificate{SerialNumber: big.NewInt(1)}
+		der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+		return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, SessionTicketsDisabled: true, ClientAuth: tls.RequireAnyClientCert,
 		InsecureSkipVerify:   true, //nolint:gosec // VerifyConnection checks the key

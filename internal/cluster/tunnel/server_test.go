@@ -7,10 +7,13 @@ package tunnel
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
+	"encoding/hex"
 	"errors"
 	"net"
 	"net/netip"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -18,7 +21,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tandem/internal/base/certs"
 	"tandem/internal/host/route"
 	"tandem/internal/host/tap"
 	"tandem/internal/machine/packet"
@@ -33,7 +35,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// narrowSocket drops what is larger than leastPacket, and keeps all that it sends.
+// narrowSocket drops what is larger than packetSize, and keeps all that it sends.
 type narrowSocket struct {
 	net.PacketConn
 	mu   sync.Mutex
@@ -43,7 +45,7 @@ type narrowSocket struct {
 func (s *narrowSocket) WriteTo(b []byte, to net.Addr) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.sent = append(s.sent, b...); len(b) > leastPacket {
+	if s.sent = append(s.sent, b...); len(b) > packetSize {
 		return len(b), nil
 	}
 	return s.PacketConn.WriteTo(b, to)
@@ -58,6 +60,7 @@ type testServer struct {
 	socket  *narrowSocket
 	filters *os.File
 	stop    func()
+	paced   bool
 }
 
 func newServer(t *testing.T, name string) *testServer {
@@ -69,11 +72,8 @@ func newServer(t *testing.T, name string) *testServer {
 }
 
 func (s *testServer) newKey() {
-	var err error
-	if s.cfg.Certificate, s.cfg.Key, err = must(certs.NewCA("any")).Issue(s.Peer.Name); err != nil {
-		s.Fatal(err)
-	}
-	s.Key = certs.KeyID(must(certs.Parse(s.cfg.Certificate))[0])
+	public, private, _ := ed25519.GenerateKey(nil) // it never fails
+	s.cfg.Key, s.Key = private.Seed(), hex.EncodeToString(public)
 }
 
 func (s *testServer) start() {
@@ -81,6 +81,11 @@ func (s *testServer) start() {
 	s.filters, s.socket = os.NewFile(uintptr(pair[0]), "filters"), &narrowSocket{PacketConn: must(net.ListenPacket("udp", s.Address.String()))}
 	s.Address = netip.MustParseAddrPort(s.socket.LocalAddr().String())
 	server := &Server{Device: os.NewFile(uintptr(pair[1]), "device"), Socket: s.socket, Control: must(net.Listen("unix", s.daemon.file("sock")))}
+	if udp, _ := s.socket.PacketConn.(*net.UDPConn); s.paced {
+		server.Socket = pace(udp)
+		_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUF, socketBuffer) // a smaller one makes the burst shorter
+		_ = unix.SetsockoptInt(pair[1], unix.SOL_SOCKET, unix.SO_SNDBUF, socketBuffer)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done, filters := make(chan error), s.filters
 	go func() { done <- server.Run(ctx) }()
@@ -150,20 +155,44 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-// A flow's small frame stays behind its large one.
+// A flow's small frame stays behind its large one, and no other flow's frame waits for them.
 func TestOrder(t *testing.T) {
-	l := newLink(nil, Peer{})
-	large, tail := frameFor(guestIP, 1, "x", 60000), frameFor(guestIP, 1, "x", 10)
-	other := tail
-	for port := uint16(2); flowOf(other) == flowOf(large); port++ {
-		other = frameFor(guestIP, port, "x", 10)
+	l, large := newLink(nil, Peer{}), frameFor(guestIP, 1, "x", 60000)
+	port := uint16(2)
+	for laneOf(frameFor(guestIP, port, "x", 1)) == laneOf(large) {
+		port++
 	}
-	l.send(large)
-	l.streamed[flowOf(large)] = time.Now().Add(time.Hour) // however slow this test is
-	l.send(tail)
-	l.send(other)
-	if len(l.large) != 2 || len(l.small) != 1 || !bytes.Equal(<-l.small, other) {
-		t.Errorf("%d frames wait for streams", len(l.large))
+	tail, small, medium := frameFor(guestIP, 1, "x", 10), frameFor(guestIP, port, "x", 10), frameFor(guestIP, port, "x", 1400)
+	for _, frame := range [][]byte{large, tail, small, medium} {
+		l.send(frame)
+	}
+	if len(l.datagrams) != 1 || !bytes.Equal(<-l.datagrams, small) || !bytes.HasSuffix(l.lanes[laneOf(large)].waiting, tail) || !bytes.Equal(l.lanes[laneOf(medium)].waiting[4:], medium) {
+		t.Error("a frame waits in the wrong place")
+	}
+}
+
+// A burst of small frames arrives whole.
+func TestBurst(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	a, b := newServer(t, "a"), newServer(t, "b")
+	for _, s := range []*testServer{a, b} {
+		s.stop()
+		s.paced = true
+		s.start()
+	}
+	a.knows(b.Peer)
+	b.knows(a.Peer)
+	a.reaches(b, "at first", 100)
+	const burst = 1000
+	for range burst {
+		must(a.filters.Write(frameFor(guestIP, 1, "x", 1)))
+	}
+	for n := 0; n < burst; {
+		if got := b.next(time.Minute); len(got) == 0 {
+			t.Fatalf("only %d frames arrive", n)
+		} else if len(got) < 100 {
+			n++
+		}
 	}
 }
 
@@ -177,7 +206,7 @@ func TestLinkReturns(t *testing.T) {
 	b.newKey()
 	b.knows(a.Peer)
 	a.knows(Peer{Name: "b", Key: b.Key})
-	a.reaches(b, "after a rotation", 100)
+	a.reaches(b, "with a new key", 100)
 }
 
 // A server that was removed gets no frames and can send none, although it still has its key.

@@ -9,10 +9,10 @@
 //	                      daemon
 //
 // Each server has one tunnel process (server.go). Its daemon starts it (process.go), and it outlives the daemon like a replica. It
-// runs in a sandbox, with only the tap and its two sockets. The servers know each other by the keys of their daemons.
+// runs in a sandbox, with only the tap and its two sockets. The servers know each other by their machine keys, which no renewal or rotation changes.
 //
 // A frame that fits into a datagram (RFC 9221) travels in one. It is never repeated, and waits for no other frame. A larger frame
-// travels in a stream of its own, which QUIC cuts to the size of the path (link.go).
+// travels in the stream of its flow, and QUIC lets the streams take turns (link.go).
 //
 // # Why QUIC, and not WireGuard?
 //
@@ -40,17 +40,17 @@ const MaxFrame = tap.HeaderLen + vswitch.MaxFrame
 
 // Config is what a daemon tells its tunnel process.
 type Config struct {
-	Self             string // the name of this server
-	Certificate, Key []byte // of its daemon, in PEM
-	Peers            []Peer
-	Guests           []Guest
+	Self   string // the name of this server
+	Key    []byte // the seed of its machine key
+	Peers  []Peer
+	Guests []Guest
 }
 
 // Peer is another server.
 type Peer struct {
 	Name    string
 	Address netip.AddrPort // zero if it is not known
-	Key     string         // as certs.KeyID gives it
+	Key     string         // its public machine key, in hexadecimal
 }
 
 // Guest is an address or a prefix of a routed card.

@@ -88,29 +88,42 @@ func (f *Firewall) answers(card event.DeviceID, p summary, now ft.Time) bool {
 
 // noteClient remembers the sender of a packet that a rule has admitted, if opens could be true of the guest's answers.
 func (f *Firewall) noteClient(card event.DeviceID, p summary, now ft.Time) {
-	isTCP := p.Protocol == tcp
-	if p.kind != ordinary || isDHCP(p.Protocol, p.To, p.From) || isTCP && (p.flags&(syn|ack) != syn || p.To.Port() < firstClientPort) {
+	if p.kind != ordinary || isDHCP(p.Protocol, p.To, p.From) || p.Protocol == tcp && p.To.Port() < firstClientPort {
 		return
 	}
-	if id := flowOf(card, p.reversed()); !f.isClient(id, true, now) {
-		f.clients.enter(id, (&entry{flow: id}).stateAfterAnswer(), now)
+	id := flowOf(card, p.reversed())
+	if p.Protocol == tcp && p.flags&(syn|ack) == syn && f.clients.flows[id] == nil {
+		f.clients.add(id, now)
+	} else if !f.useClient(id, p, byPeer, now) && p.Protocol != tcp {
+		f.clients.enter(id, answered, now)
 	}
+	f.clients.changes = f.clients.changes[:0]
 }
 
-// isClient reports whether a peer has opened a connection. That is forgotten when its rule has been gone for the idle time. A guest that
-// still sends then has heard nothing to answer, so it is opening the connection itself.
-func (f *Firewall) isClient(id flow, allowed bool, now ft.Time) bool {
+// useClient notes a packet of a connection that a peer has opened, and reports whether there is one.
+func (f *Firewall) useClient(id flow, p summary, sender sides, now ft.Time) bool {
 	e := f.clients.find(id, now)
-	if f.clients.changes = f.clients.changes[:0]; e != nil && allowed {
-		f.clients.move(e, e.state, now)
+	if e != nil {
+		if e.ended |= endedBy(p, sender, byBoth); p.flags&syn != 0 {
+			e.ended = 0
+		}
+		f.clients.move(e, e.stateAfterAnswer(), now)
 	}
 	return e != nil
 }
 
-// isAnswer reports whether the guest's packet without a SYN may be for a client. Those of TCP are known by their rule too, and so also after a failover.
-func (f *Firewall) isAnswer(id flow, p summary, now ft.Time) bool {
-	allowed := f.allows(p.reversed())
-	return allowed && p.Protocol == tcp || f.isClient(id, allowed, now)
+// isAnswer reports whether the guest's packet is for a client. Those of TCP are known by their rule too, and so also after a failover.
+//
+// A client is forgotten when its rule has been gone for the idle time. A guest that still sends then has heard nothing to answer, so it is
+// opening the connection itself.
+func (f *Firewall) isAnswer(id flow, p summary, now ft.Time) (is bool) {
+	if f.allows(p.reversed()) {
+		is = f.useClient(id, p, byGuest, now) || p.Protocol == tcp
+	} else {
+		is = f.clients.find(id, now) != nil
+	}
+	f.clients.changes = f.clients.changes[:0]
+	return is
 }
 
 // endedBy returns what a packet ends: ifClosed for a FIN, and ifReset for an RST.

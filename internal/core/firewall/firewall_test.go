@@ -263,6 +263,7 @@ func TestRemovedRuleEndsItsClients(t *testing.T) {
 		for _, before := range [][]string{nil, {"all"}} {
 			b := newBench(t, before...)
 			b.gets("the client's first packet", v4.in(protocol, ports(9, 51820, first, "")), true)
+			b.gets("its second", v4.in(protocol, ports(9, 51820, ack, "")), true)
 			b.sends(v4.out(protocol, ports(51820, 10, first, "")))
 			b.gets("the first answer", v4.in(protocol, ports(10, 51820, first|ack, "")), true)
 			b.allow("tcp:443")
@@ -413,4 +414,25 @@ func TestConnectAdmitsNoData(t *testing.T) {
 			b.gets("the close", v.in(tcp, ports(40000, port, fin|ack, "")), true)
 		}
 	}
+}
+
+// A client is cut off with its rule however long it has been connected, and however many others have come and gone.
+func TestOldClientIsCutOff(t *testing.T) {
+	b := newBench(t, "tcp:50051")
+	talk := func(want bool) {
+		b.sends(v4.out(tcp, ports(50051, 5000, ack, "x")))
+		b.gets("the client's data", v4.in(tcp, ports(5000, 50051, ack, "x")), want)
+	}
+	b.gets("its SYN", v4.in(tcp, ports(5000, 50051, syn, "")), true)
+	for range 144 {
+		talk(true)
+		b.now += 3600 * ft.Second
+	}
+	for port := range 1 << 16 {
+		for _, flags := range []byte{syn, ack, rst} {
+			b.gets("another client", frame(v4.router, v4.guest, tcp, ports(uint16(port), 50051, flags, "")), true)
+		}
+	}
+	b.allow("tcp:22")
+	talk(false)
 }

@@ -52,7 +52,8 @@ func (d Directory) Store(dir string) error {
 	return atomicfile.Write(path, 0o644, text)
 }
 
-func loadDirectory(dir string) (d Directory, err error) {
+// LoadDirectory reads what Store has written.
+func LoadDirectory(dir string) (d Directory, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, directoryFile))
 	if err == nil {
 		err = json.Unmarshal(text, &d)

@@ -81,7 +81,7 @@ func (p *Port) loadNames() {
 	if p.names == "" {
 		return
 	}
-	if d, err := loadDirectory(p.names); err == nil {
+	if d, err := LoadDirectory(p.names); err == nil {
 		p.gateway.directory.Store(&d)
 	}
 }

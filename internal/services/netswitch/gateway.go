@@ -49,7 +49,7 @@ const receiveBuffer = 65535 << 3
 // Bounds on what guests can make the gateway hold.
 const (
 	maxFlowsTCP = 16384
-	maxFlowsUDP = 4096 // each takes one of the host's 28,232 ephemeral ports
+	maxFlowsUDP = 1024 // each takes one of the host's 28,232 ephemeral ports
 	maxAsking   = 256  // clients of DHCP
 )
 

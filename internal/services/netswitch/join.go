@@ -8,11 +8,13 @@ import (
 	"context"
 	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
 )
 
@@ -46,7 +48,13 @@ func newGuestConn(wq *waiter.Queue, ep tcpip.Endpoint) guestConn {
 	return c
 }
 
-const keepaliveIdle = time.Minute
+const (
+	keepaliveIdle = time.Minute
+	drainTime     = 10 * time.Second
+	orphanTime    = 5 * time.Minute // for a peer to take the rest of what a guest has sent before it closed
+)
+
+func (c guestConn) hasFailed() bool { return tcp.EndpointState(c.ep.State()) == tcp.StateError }
 
 // resize also turns off the stack's own tuning of the buffers.
 func (c guestConn) resize(b buffers) {
@@ -76,20 +84,31 @@ func (g *gateway) join(host stream, guest guestConn) {
 	if len(g.large) < maxLarge/2 {
 		r.enlarge()
 	}
-	entry, gone := waiter.NewChannelEntry(waiter.EventHUp | waiter.EventErr)
+	gone := make(chan struct{})
+	hangUp := sync.OnceFunc(func() { r.limitWriting(); close(gone) })
+	entry := waiter.NewFunctionEntry(waiter.EventHUp|waiter.EventErr, func(waiter.EventMask) { hangUp() })
 	guest.events.EventRegister(&entry)
 	defer guest.events.EventUnregister(&entry)
+
 	down := make(chan struct{})
-	var hostEnded atomic.Bool
+	var hostEnded, broken atomic.Bool
 	go func() {
 		defer close(down)
 		err := r.copy(guest, host)
-		if hostEnded.Store(true); err != nil || guest.CloseWrite() != nil {
-			r.abort()
+		if hostEnded.Store(true); err != nil || broken.Load() || guest.CloseWrite() != nil {
+			r.drainAndAbort()
 		}
 	}()
 	if r.copy(host, guest) != nil || host.CloseWrite() != nil {
-		r.abort()
+		broken.Store(true)
+		end := time.Now() // a host that has reset the connection may have answered first
+		if !guest.hasFailed() {
+			end = end.Add(drainTime)
+		}
+		_, _ = host.SetReadDeadline(end), guest.SetWriteDeadline(end) // the other direction may have closed them
+		<-down
+		r.drainAndAbort()
+		return
 	}
 	select { // Nobody reads from the guest any more, and a peer that neither sends nor closes would keep the connection for ever.
 	case <-down:
@@ -99,6 +118,24 @@ func (g *gateway) join(host stream, guest guestConn) {
 		}
 		<-down
 	}
+}
+
+// limitWriting keeps a peer that does not read from holding a connection which the guest has left.
+func (r *relay) limitWriting() {
+	end := time.Now()
+	if !r.guest.hasFailed() {
+		end = end.Add(orphanTime)
+	}
+	_ = r.host.SetWriteDeadline(end) // it may be closed already
+}
+
+// drainAndAbort lets the guest have what the host has sent before the connection broke.
+func (r *relay) drainAndAbort() {
+	r.guest.ep.SocketOptions().SetSendBufferSize(1, true) // so it is writable only when all is acknowledged
+	for end := time.Now().Add(drainTime); r.guest.ep.Readiness(waiter.WritableEvents) == 0 && time.Now().Before(end); {
+		time.Sleep(5 * time.Millisecond)
+	}
+	r.abort()
 }
 
 // copy carries one direction to its end.

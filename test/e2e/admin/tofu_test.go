@@ -18,6 +18,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/tier"
+	"tandem/internal/host/volume"
 	"tandem/test/lab"
 )
 
@@ -153,15 +154,15 @@ func (p *project) changeRunning() {
 	p.add(`labels = []`, `groups = ["plant"]`, `host = "b"`, `on_crash = "report"`, `hang_timeout = "1m"`, `service_port = 6379`, `host_mmu = false`)
 	p.edit("keep = 8", "keep = 3", `1 = { size = "1G" }`, "1 = { size = \"1536M\" }\n2 = { size = \"64M\", source = \"replicated,flush=one\" }")
 	v := p.apply("settings, the schedule, a larger and a new disk", inPlace)
-	p.check(v.Spec.Host == "b" && v.Spec.Service == 6379 && v.Schedule.Keep == 3 && v.Spec.Sizes[1] == 1536<<20 && v.Spec.Disks[2].Has("flush=one"), "the changes are made")
+	p.check(v.Spec.Host == "b" && v.Spec.Service == 6379 && v.Schedule.Keep == 3 && v.Spec.Sizes[1] == 1536<<20 && volume.Parse(v.Spec.Disks[2]).Options().FlushOne, "the changes are made")
 
 	third := "2 = { size = \"64M\", source = \"replicated,flush=one\" }"
 	p.edit(third, "# the third disk")
 	p.check(len(p.apply("a disk less", "Disk 2 of plant-db will be detached").Detached) == 1, "the disk is kept")
-	p.edit("# the third disk", fmt.Sprintf("2 = { size = \"64M\", source = %q }", v.Spec.Disks[2].Address()))
-	p.check(p.apply("the disk returns", inPlace).Spec.Disks[2].Address() == v.Spec.Disks[2].Address(), "it is the same disk")
+	p.edit("# the third disk", fmt.Sprintf("2 = { size = \"64M\", source = %q }", volume.Parse(v.Spec.Disks[2]).Address()))
+	p.check(volume.Parse(p.apply("the disk returns", inPlace).Spec.Disks[2]).Address() == volume.Parse(v.Spec.Disks[2]).Address(), "it is the same disk")
 
-	p.tofu("tofu taint tandem_vm.db && tofu plan && tofu untaint tandem_vm.db", 0, "if it is tainted, it will be replaced", v.Spec.Disks[1].Address())
+	p.tofu("tofu taint tandem_vm.db && tofu plan && tofu untaint tandem_vm.db", 0, "if it is tainted, it will be replaced", volume.Parse(v.Spec.Disks[1]).Address())
 	p.edit(" 0 = {", " # 0 = {")
 	p.tofu("tofu apply", 1, "disk 0 is the guest's root disk")
 	p.edit(" # 0 = {", " 0 = {")
@@ -212,7 +213,7 @@ func (p *project) moveDisk() {
 		_, err := shellOn(p.Lab, p.dir, lab.Binary(p.T)+" store create "+export+" 64M")
 		return err == nil
 	})
-	p.edit(p.VM("w", plantDB).Spec.Disks[2].Address(), export)
+	p.edit(volume.Parse(p.VM("w", plantDB).Spec.Disks[2]).Address(), export)
 	v := p.apply("a disk moves to a store", "Disk 2 of plant-db will be moved")
 	p.check(v.Protected && v.Spec.Disks[2] == export, "the disk is in the store")
 	p.edit(export, "replicated")
@@ -227,7 +228,7 @@ func (p *project) restart() {
 	p.add("allow_restart = true", `shutdown_timeout = "20s"`)
 	p.edit("2 = {", "3 = {")
 	v := p.apply("another card, and a disk in another drive", "will be shut down and started again", "Disk 2 of plant-db will be detached")
-	p.check(v.Protected && v.Running == nil && len(v.Spec.Networks()) == 2 && v.Spec.Disks[2].IsEmpty() && v.Spec.Sizes[3] == 64<<20, "it runs with its new hardware")
+	p.check(v.Protected && v.Running == nil && len(v.Spec.Networks()) == 2 && volume.Parse(v.Spec.Disks[2]).IsEmpty() && v.Spec.Sizes[3] == 64<<20, "it runs with its new hardware")
 	p.edit("3 = {", "2 = {")
 
 	p.Ask("a", "stop", plantDB, "--yes")
@@ -256,9 +257,9 @@ func (p *project) replaceAndDestroy() {
 	has := func(address string) bool {
 		return slices.ContainsFunc(p.Disks("w"), func(f client.ReplicatedFile) bool { return f.Disk == address })
 	}
-	old := p.VM("w", plantDB).Spec.Disks[0].Address()
+	old := volume.Parse(p.VM("w", plantDB).Spec.Disks[0]).Address()
 	p.add(`terminal = "virtio"`)
-	second := p.apply("a new VM", "must be replaced", "its disks will be kept").Spec.Disks[0].Address()
+	second := volume.Parse(p.apply("a new VM", "must be replaced", "its disks will be kept").Spec.Disks[0]).Address()
 	p.check(second != old && has(old), "the new VM has new disks, and the old ones are kept")
 
 	p.tofu("tofu destroy", 0, "its disks will be kept", "1 destroyed")
@@ -268,11 +269,11 @@ func (p *project) replaceAndDestroy() {
 	p.edit(`size = "1536M"`, `size = "1536M", source = "replicated,bus=nvme"`, `source = "replicated" }`, `source = "replicated,bus=sata" }`, "vlan=7", "model=e1000e,link=down")
 	p.add(`rtc = "local"`, `serial_number = "A-1"`)
 	last := p.apply("a VM with a disk that was kept, and other devices", "1 to add")
-	p.check(last.Protected && last.Spec.Disks[1].Bus() == "nvme", "it is protected, and has an NVMe disk")
+	p.check(last.Protected && volume.Parse(last.Spec.Disks[1]).Options().Bus == "nvme", "it is protected, and has an NVMe disk")
 	p.edit("1 = {", "3 = { size = \"8M\", source = \"replicated,bus=sata\" }\n1 = {")
 	p.check(p.apply("a disk in a SATA drive", inPlace).Spec.Sizes[3] == 8<<20, "it is attached")
 	p.edit("link=down", "link=up")
 	p.check(!strings.Contains(p.apply("a link comes up", inPlace).Spec.Networks()[1], "link=down"), "the link is up")
 	p.tofu("tofu destroy", 0, "will be DELETED")
-	p.Until("the disk is deleted", time.Minute, func() bool { return !has(last.Spec.Disks[0].Address()) })
+	p.Until("the disk is deleted", time.Minute, func() bool { return !has(volume.Parse(last.Spec.Disks[0]).Address()) })
 }

@@ -25,6 +25,7 @@ import (
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/node/keyring"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
@@ -52,6 +53,7 @@ type Ingress struct {
 	peers   *peers.Peers
 	health  *health.Monitor
 	table   *processes.Table
+	keyring *keyring.Keyring
 
 	dataPath    system.DataPath // nil until the first pass
 	tunnel      system.Tunnel
@@ -68,8 +70,8 @@ type Ingress struct {
 }
 
 // New connects an Ingress to the parts that it uses.
-func New(lh *local.Host, rc *records.Records, ps *peers.Peers, hm *health.Monitor, table *processes.Table) *Ingress {
-	e := &Ingress{local: lh, records: rc, peers: ps, health: hm, table: table, dialers: map[string]dialer{}, resolved: map[string]netip.Addr{}}
+func New(lh *local.Host, rc *records.Records, ps *peers.Peers, hm *health.Monitor, table *processes.Table, ring *keyring.Keyring) *Ingress {
+	e := &Ingress{local: lh, records: rc, peers: ps, health: hm, table: table, keyring: ring, dialers: map[string]dialer{}, resolved: map[string]netip.Addr{}}
 	e.guests.Store(new(tunnel.Table))
 	e.tunnel = lh.System.OpenTunnel(tunnel.Process{Dir: lh.Run, Command: e.tunnelCommand, StartTime: lh.System.StartTime})
 	return e

@@ -7,11 +7,9 @@ package ingress
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"net"
 	"net/netip"
-	"os"
 	"os/exec"
 	"slices"
 	"time"
@@ -38,16 +36,16 @@ func (e *Ingress) keepTunnel(ctx context.Context, hasProcess bool, servers []cli
 		return nil
 	}
 	e.keepDialers(ctx, nil)
-	certificate, err := os.ReadFile(e.local.PKI(local.HostPair + ".pem"))
-	key, second := os.ReadFile(e.local.PKI(local.HostPair + ".key"))
-	if err := errors.Join(err, second); err != nil {
-		return err
-	}
-	cfg := tunnel.Config{Self: e.records.Self(), Certificate: certificate, Key: key, Guests: guests}
+	cfg, address := tunnel.Config{Self: e.records.Self(), Key: e.keyring.State().Seed, Guests: guests}, e.records.Settings().Address
+	own := e.resolve(ctx, address)
 	for _, h := range servers {
-		cfg.Peers = append(cfg.Peers, tunnel.Peer{Name: h.Name, Address: netip.AddrPortFrom(e.resolve(ctx, h.Address), tunnel.Port), Key: h.Certificate.Key})
+		ip := e.resolve(ctx, h.Address)
+		cfg.Peers = append(cfg.Peers, tunnel.Peer{Name: h.Name, Address: netip.AddrPortFrom(ip, tunnel.Port), Key: h.MachineKey})
+		if ip.IsValid() && ip.Is4() != own.Is4() {
+			address = "" // only a socket without an address has both IP versions
+		}
 	}
-	return e.tunnel.Keep(e.records.Settings().Address, cfg)
+	return e.tunnel.Keep(address, cfg)
 }
 
 // resolve returns the IP address of a server. It asks for that of a name only while no link leads there.
