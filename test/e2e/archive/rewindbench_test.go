@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"tandem/internal/core/history"
+	"tandem/internal/host/volume"
 	"tandem/test/lab"
 )
 
@@ -24,7 +25,7 @@ import (
 func createWithData(l *lab.Lab, img string, gib, random int, flags ...string) {
 	l.T.Helper()
 	l.Create("db", img, append(flags, "--disk", "replicated", "--disk", fmt.Sprintf("replicated,size=%dG", gib), "--memory", "384M", "--timeout", "3s", "--start=false")...)
-	id := strings.TrimPrefix(l.VM("a", "db").Spec.Disks[1].Address(), "replicated:")
+	id := strings.TrimPrefix(volume.Parse(l.VM("a", "db").Spec.Disks[1]).Address(), "replicated:")
 	file := lab.Must(os.OpenFile(lab.Must(filepath.Glob(l.Path("?/state/disks/db", id+".raw")))[0], os.O_WRONLY|os.O_SYNC, 0))
 	defer file.Close()
 	part := bytes.Repeat([]byte("data"), 4<<20)

@@ -22,6 +22,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/host/volume"
 	"tandem/internal/machine/machinetest"
 	"tandem/test/lab"
 )
@@ -250,7 +251,7 @@ func (s *sequence) look() {
 		d := definition{on: v.Power, template: v.Template, incomplete: v.Filling != nil && v.Filling.Over != "" && !v.Filling.Intact}
 		for i, disk := range v.Spec.Disks {
 			if disk != client.EmptyDrive {
-				d.disks[i] = disk.Address()
+				d.disks[i] = volume.Parse(disk).Address()
 			}
 		}
 		now[v.Name] = d

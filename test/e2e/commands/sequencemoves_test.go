@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/host/site"
+	"tandem/internal/host/volume"
 	"tandem/internal/services/filedisk"
 	"tandem/test/lab"
 )
@@ -205,7 +205,7 @@ func (s *sequence) moveDisk() bool {
 	if !runs(s.infos[s.vm]) || s.vms[s.vm].disks[drive] == "" {
 		return false
 	}
-	if site.IsReplicated(s.vms[s.vm].disks[drive]) {
+	if volume.Parse(s.vms[s.vm].disks[drive]).IsReplicated() {
 		to = s.newExport()
 		victim := s.victim
 		s.victim = ""
@@ -220,7 +220,7 @@ func (s *sequence) moveDisk() bool {
 func (s *sequence) discard() bool {
 	var disks []string
 	for address, d := range s.disks {
-		if site.IsReplicated(address) && !d.doomed {
+		if volume.Parse(address).IsReplicated() && !d.doomed {
 			disks = append(disks, address)
 		}
 	}
@@ -323,7 +323,7 @@ func (s *sequence) delete() bool {
 	if !v.excused && s.rng.IntN(4) > 0 {
 		s.backUp()
 	}
-	disks := slices.DeleteFunc(slices.Clone(v.disks[:]), func(d string) bool { return !site.IsReplicated(d) })
+	disks := slices.DeleteFunc(slices.Clone(v.disks[:]), func(d string) bool { return !volume.Parse(d).IsReplicated() })
 	for _, d := range s.infos[s.vm].Detached {
 		disks = append(disks, d.Disk)
 	}
@@ -352,7 +352,7 @@ func (s *sequence) revive() bool {
 
 // anyFile reports whether a VM's first disk is left anywhere.
 func (s *sequence) anyFile(v client.VM) bool {
-	return len(s.holdings().disks[v.Spec.Disks[0].Address()]) > 0
+	return len(s.holdings().disks[volume.Parse(v.Spec.Disks[0]).Address()]) > 0
 }
 
 func (s *sequence) restoreCluster() {

@@ -16,6 +16,7 @@ import (
 	"tandem/internal/cluster/node"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/host/volume"
 	"tandem/test/lab"
 )
 
@@ -124,7 +125,7 @@ var taskCases = []taskCase{
 		b.destroy("new")
 	}},
 	{client.TaskDiskMove, "convert", always("disk move db 1 replicated"), func(b *taskLab, done bool) {
-		disk := b.Protected("db").Spec.Disks[1].Address()
+		disk := volume.Parse(b.Protected("db").Spec.Disks[1]).Address()
 		if b.asTold(done, disk != taskStore+"db", "the disk has moved"); done {
 			b.holds("db", present)
 			b.Protected("db")

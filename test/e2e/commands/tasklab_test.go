@@ -18,6 +18,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/tier"
+	"tandem/internal/host/volume"
 	"tandem/test/lab"
 )
 
@@ -100,8 +101,8 @@ func (b *taskLab) destroy(vm string) {
 	b.Discard("w", vm)
 	b.Until(vm+" is gone", time.Minute, func() bool { return b.VM("w", vm).Name == "" })
 	for _, disk := range disks {
-		if strings.HasPrefix(disk.Address(), taskStore) {
-			b.Run("ip", "netns", "exec", b.NS(lab.World), lab.Binary(b.T), "store", "delete", disk.Address(), "--yes")
+		if strings.HasPrefix(volume.Parse(disk).Address(), taskStore) {
+			b.Run("ip", "netns", "exec", b.NS(lab.World), lab.Binary(b.T), "store", "delete", volume.Parse(disk).Address(), "--yes")
 		}
 	}
 }
@@ -136,7 +137,7 @@ func (b *taskLab) leftovers() (list []string) {
 	for _, pattern := range []string{"?/state/*/.task-*", "?/state/disks/.filling-*", "?/state/disks/*/*.raw", "?/state/snapshots/[^@]*/*", "store/*.raw"} {
 		list = append(list, lab.Must(filepath.Glob(b.Path(pattern)))...)
 	}
-	own := strings.TrimPrefix(db.Spec.Disks[0].Address(), "replicated:")
+	own := strings.TrimPrefix(volume.Parse(db.Spec.Disks[0]).Address(), "replicated:")
 	return slices.DeleteFunc(list, func(path string) bool {
 		return strings.Contains(path, own) || strings.Contains(path, "db/"+b.snapshot) || path == b.Path("store", "db.raw")
 	})
