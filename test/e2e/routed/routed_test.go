@@ -6,6 +6,7 @@
 package routed
 
 import (
+	"encoding/json"
 	"fmt"
 	"net"
 	"os"
@@ -180,8 +181,12 @@ func TestIngress(t *testing.T) {
 
 	l.Batch("a", "addr add 10.98.0.50/32 dev eth0")
 	l.Must(syscall.Kill(l.Daemon("a"), syscall.SIGKILL))
+	c.goOn("without the ingress's daemon")
+	var tunnel struct{ PID int }
+	l.Must(json.Unmarshal(lab.FileContent(t, l.Path("a", "run", "tunnel.json")), &tunnel))
+	l.Must(syscall.Kill(tunnel.PID, syscall.SIGKILL))
 	if _, err := l.Dial("10.98.0.50:6379"); !os.IsTimeout(err) {
-		t.Errorf("without its daemon, the ingress answers with %v", err)
+		t.Errorf("without its tunnel, the ingress answers with %v", err)
 	}
 	l.Batch("a", "addr del 10.98.0.50/32 dev eth0")
 	l.StartDaemon("a")
