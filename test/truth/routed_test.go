@@ -70,3 +70,11 @@ func TestStoppedDaemonIsBlamed(t *testing.T) {
 		t.Errorf("the conditions are %v", list)
 	}
 }
+
+// A backup takes over on a server whose daemon is stopped. The guest answers, so the status does not call it down.
+func TestFailoverWithoutDaemon(t *testing.T) {
+	states := simulate(t, "card=private told: start; halt@b crash@a", nil).States
+	if got := states[len(states)-1].Summary(); got != "b served yes no" {
+		t.Errorf("it ends with %q", got)
+	}
+}

@@ -170,7 +170,7 @@ func judgeProbe(f routedFacts, rules string) (fs findings) {
 	switch {
 	case f.probe == nil || len(fs) > 0:
 	case silent && f.private:
-		fs.add(gradeWarning, "if the guest has booted, check that the daemons reach each other, and that this host's firewall admits answers on the devices tandem-*",
+		fs.add(gradeWarning, "if the guest has booted, check that the servers reach each other at UDP port 7999, and that this host's firewall admits answers on the devices tandem-*",
 			"it does not answer this host's probes")
 	case silent:
 		fs.add(gradeWarning, fmt.Sprintf("if the guest has booted, check that the network delivers the address and passes UDP port %d", route.ProbePort),

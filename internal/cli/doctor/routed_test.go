@@ -26,7 +26,7 @@ func TestJudgeRouted(t *testing.T) {
 		{routedFacts{probe: route.ErrSilent}, `type filter hook egress device "eth0"`, GradeFailure, "egress chain"},
 		{routedFacts{probe: route.ErrSilent, earlier: "bpf"}, "", GradeFailure, "tc filter"},
 		{routedFacts{private: true}, "", gradeOK, "is private"},
-		{routedFacts{private: true, probe: route.ErrSilent}, "", gradeWarning, "the daemons reach each other"},
+		{routedFacts{private: true, probe: route.ErrSilent}, "", gradeWarning, "UDP port 7999"},
 		{routedFacts{own: true}, "", gradeWarning, "has the address itself"},
 		{routedFacts{troubles: []string{"eth0 has no carrier: check the cable"}}, "", GradeFailure, "check the cable"},
 		{routedFacts{probe: route.ErrNoWay}, "", gradeWarning, "could not be checked"},

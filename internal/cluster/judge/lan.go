@@ -100,6 +100,14 @@ func (ev *vmEvidence) reachIn(in registry.Segment) reach {
 
 var guestTests = []client.Test{client.TestPort, client.TestAddress, client.TestPing}
 
+// servesUnreported reports whether the guest keeps answering other machines, although the daemon of its primary's host is silent.
+func (ev *vmEvidence) servesUnreported() bool {
+	answered := func(o *observer) bool {
+		return o.port().Proven() || slices.ContainsFunc(ev.segments, func(in registry.Segment) bool { return o.find(client.TestAddress, in).Proven() })
+	}
+	return ev.primary.name != "" && !ev.alive[ev.primary.name] && ev.otherHost(ev.primary, answered) != nil
+}
+
 // proofOfReach returns the proof that frames of the guest cross the primary's switch port in both directions.
 func (ev *vmEvidence) proofOfReach(in registry.Segment) (client.Answer, bool) {
 	for _, test := range guestTests {

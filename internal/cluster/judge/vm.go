@@ -70,6 +70,9 @@ func poweredOffUnasked(s *registry.Snapshot, v registry.VM) bool {
 // Describe completes a VM: what it depends on, its conditions, and the status and answers that follow from the conditions.
 func (sv Survey) Describe(i *registry.VMInfo, f Facts) {
 	ev := sv.evidenceOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node, f.proof)
+	if f.Plan.Word == cluster.NotRunning && ev.servesUnreported() {
+		f.Plan.Word = cluster.NeedsBackup
+	}
 	links := sv.brokenLinks(i, f.Plan.Word == cluster.IsProtected)
 	i.Health = slices.Concat(sv.storage(i, f.Primary), sv.drives(i, f), sv.network(i, f), ev.components(), sv.conflicts[i.Name], links, sv.machines(i, f))
 	i.SinglePoints = sv.singlePoints(i, f)

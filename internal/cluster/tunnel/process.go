@@ -6,10 +6,12 @@ package tunnel
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"os/exec"
@@ -36,7 +38,7 @@ const (
 const (
 	socketBuffer = 8 << 20
 	// hungTime is how long the process may leave the daemon without an answer before it is replaced.
-	hungTime = 10 * time.Second
+	hungTime = 5 * time.Second
 )
 
 // Inherit returns the Server of a process that Process has started.
@@ -74,6 +76,7 @@ func (s pacedSocket) ReadBatch(batch []ipv4.Message, flags int) (int, error) {
 
 // Process is a daemon's handle of its server's tunnel process, which an earlier daemon may have started. One goroutine uses it.
 type Process struct {
+	Log     *slog.Logger
 	Dir     string                    // for its files, which must not survive a reboot
 	Command func() (*exec.Cmd, error) // runs Inherit and Server.Run in this program
 	// StartTime tells processes with the same ID apart.
@@ -114,7 +117,7 @@ func (p *Process) Connected() []string {
 }
 
 // Keep gives the process its Config. It first starts one at the server's address, unless this program runs there and answers.
-func (p *Process) Keep(address string, cfg Config) (ended error) {
+func (p *Process) Keep(address string, cfg Config) error {
 	var program unix.Stat_t
 	if err := unix.Stat("/proc/self/exe", &program); err != nil {
 		return err
@@ -124,33 +127,35 @@ func (p *Process) Keep(address string, cfg Config) (ended error) {
 	if !runs && r.PID != 0 {
 		said, _ := os.ReadFile(p.file("log")) // it may have said nothing
 		said, _, _ = bytes.Cut(said, []byte("\n"))
-		ended = fmt.Errorf("the tunnel process has ended, and is started again: %q", said)
+		p.Log.Warn("the tunnel process has ended", "said", string(said))
 	}
-	hangs := !p.silent.IsZero() && time.Since(p.silent) > hungTime
+	hangs := runs && !p.silent.IsZero() && time.Since(p.silent) > hungTime
+	if hangs {
+		p.Log.Warn("the tunnel process does not answer, and is replaced")
+	}
 	if hangs || !runs || r.Setup != wanted {
 		p.Stop()
 		if err := p.start(wanted); err != nil {
 			return fmt.Errorf("start the tunnel between the servers: %w", err)
 		}
+		p.Log.Info("the tunnel process has started")
 	}
 	_, err := p.ask(&cfg)
-	if err == nil {
-		p.silent = time.Time{}
-	} else if p.silent.IsZero() {
-		p.silent = time.Now()
-	}
-	return errors.Join(ended, err)
+	return err
 }
 
 func (p *Process) ask(cfg *Config) (connected []string, _ error) {
+	asked := time.Now()
 	conn, err := (&net.Dialer{Timeout: askTime}).DialContext(context.Background(), "unix", p.file("sock"))
 	if err == nil {
 		defer conn.Close()
-		err = errors.Join(conn.SetDeadline(time.Now().Add(askTime)), json.NewEncoder(conn).Encode(cfg), json.NewDecoder(conn).Decode(&connected))
+		err = errors.Join(conn.SetDeadline(asked.Add(askTime)), json.NewEncoder(conn).Encode(cfg), json.NewDecoder(conn).Decode(&connected))
 	}
 	if err != nil {
+		p.silent = cmp.Or(p.silent, asked)
 		return nil, fmt.Errorf("the tunnel process does not answer: %w", err)
 	}
+	p.silent = time.Time{}
 	return connected, nil
 }
 

@@ -34,6 +34,8 @@ const (
 	redialPause = 200 * time.Millisecond
 	// configTime is how long a Config counts as current. A process that gets no first one in that time ends.
 	configTime = 5 * time.Second
+	// maxRefused links take at least configTime.
+	maxRefused = int(configTime / redialPause)
 	askTime    = 2 * time.Second
 )
 
@@ -46,18 +48,21 @@ type Server struct {
 	transport *quic.Transport
 	table     atomic.Pointer[Table]
 	working   sync.WaitGroup
+	stop      context.CancelCauseFunc
 
 	mu      sync.Mutex
 	seed    []byte
 	peers   map[Peer]context.CancelFunc // which ends the dialing and the links
 	links   map[string][]*link          // by server; the last is the newest, and sends
 	expires *time.Timer
+	refused int // links that were refused since the last Config
 }
 
 // Run returns when ctx ends or something fails, as the Device does when it is deleted. It closes the device and the sockets.
 func (s *Server) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	s.stop = stop
 	s.transport, s.peers, s.links = &quic.Transport{Conn: s.Socket}, map[Peer]context.CancelFunc{}, map[string][]*link{}
 	s.table.Store(new(Table))
 	s.expires = time.AfterFunc(configTime, func() {
@@ -127,7 +132,7 @@ func (s *Server) configure(ctx context.Context, cfg *Config) []string {
 	if cfg != nil {
 		s.expires.Reset(configTime)
 		s.table.Store(NewTable(cfg.Self, cfg.Guests))
-		s.seed = cfg.Key
+		s.seed, s.refused = cfg.Key, 0
 		s.keepPeers(ctx, cfg.Peers)
 	}
 	return slices.Sorted(maps.Keys(s.links))
@@ -200,12 +205,27 @@ func (s *Server) add(ctx context.Context, conn *quic.Conn) {
 	s.links[peer.Name] = append(s.links[peer.Name], l)
 	s.working.Go(func() {
 		l.run(func(frame []byte) { s.table.Load().Deliver(frame, s.Device) })
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.links[peer.Name] = slices.DeleteFunc(s.links[peer.Name], func(other *link) bool { return other == l }); len(s.links[peer.Name]) == 0 {
-			delete(s.links, peer.Name)
-		}
+		s.remove(l)
 	})
+}
+
+// errRemoved ends the process of a server that was removed while its daemon was stopped. Its Device goes too, and with that the
+// routes by which the server would attract packets that it can't deliver.
+var errRemoved = errors.New("the other servers no longer know this one")
+
+// remove forgets a link that has ended.
+func (s *Server) remove(l *link) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	server := l.peer.Name
+	if s.links[server] = slices.DeleteFunc(s.links[server], func(other *link) bool { return other == l }); len(s.links[server]) == 0 {
+		delete(s.links, server)
+	}
+	if alert, ok := errors.AsType[*quic.TransportError](context.Cause(l.Context())); ok && alert.Remote && alert.ErrorCode.IsCryptoError() {
+		if s.refused++; s.refused >= maxRefused && len(s.links) == 0 {
+			s.stop(errRemoved)
+		}
+	}
 }
 
 // holder returns the server whose key the other end has proved to have. It needs s.mu.

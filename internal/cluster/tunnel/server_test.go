@@ -60,6 +60,7 @@ type testServer struct {
 	socket  *narrowSocket
 	filters *os.File
 	stop    func()
+	ended   error
 	paced   bool
 }
 
@@ -90,8 +91,9 @@ func (s *testServer) start() {
 	done, filters := make(chan error), s.filters
 	go func() { done <- server.Run(ctx) }()
 	s.stop = sync.OnceFunc(func() {
-		if cancel(); !errors.Is(<-done, context.Canceled) {
-			s.Error("the server has ended by itself")
+		cancel()
+		if s.ended = <-done; !errors.Is(s.ended, context.Canceled) && !errors.Is(s.ended, errRemoved) {
+			s.Error(s.ended)
 		}
 		filters.Close()
 	})
@@ -209,7 +211,7 @@ func TestLinkReturns(t *testing.T) {
 	a.reaches(b, "with a new key", 100)
 }
 
-// A server that was removed gets no frames and can send none, although it still has its key.
+// A server that was removed gets no frames and can send none, although it still has its key. Without a daemon, its tunnel then ends.
 func TestStranger(t *testing.T) {
 	a, b := newPair(t)
 	c := newServer(t, "c")
@@ -219,11 +221,16 @@ func TestStranger(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	stranger := frameFor(guestIP, 1, "from the stranger", 200)
-	for range 10 { // it dials meanwhile
-		must(a.filters.Write(stranger))
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); { // it dials meanwhile
+		if _, err := a.filters.Write(stranger); err != nil {
+			break
+		}
 		if samePacket(b.next(redialPause), stranger) {
 			t.Fatal("the stranger's frame arrives")
 		}
+	}
+	if a.stop(); !errors.Is(a.ended, errRemoved) {
+		t.Errorf("the stranger's tunnel ends with %v", a.ended)
 	}
 	c.reaches(b, "from a member", 100)
 }

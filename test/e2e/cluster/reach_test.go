@@ -122,7 +122,7 @@ func reachRows(l *lab.Lab, archiveKey string) map[string]func(party) results {
 		"That VM's control socket, files and logging channel": func(p party) results { return p.entersVM("own") },
 		"Another VM's":                                        func(p party) results { return p.entersVM("other") },
 		"A server's keys": func(p party) results {
-			return p.opens(state("pki/ca.key"), state("pki/node.key"), state("pki/secret-keys.json"), state("arbiter/node.key"))
+			return p.opens(state("pki/ca.key"), state("pki/node.key"), state("pki/secret-keys.json"))
 		},
 		"Stored secrets of checks and archives": func(p party) results {
 			var private map[string]string

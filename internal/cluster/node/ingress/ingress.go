@@ -73,7 +73,7 @@ type Ingress struct {
 func New(lh *local.Host, rc *records.Records, ps *peers.Peers, hm *health.Monitor, table *processes.Table, ring *keyring.Keyring) *Ingress {
 	e := &Ingress{local: lh, records: rc, peers: ps, health: hm, table: table, keyring: ring, dialers: map[string]dialer{}, resolved: map[string]netip.Addr{}}
 	e.guests.Store(new(tunnel.Table))
-	e.tunnel = lh.System.OpenTunnel(tunnel.Process{Dir: lh.Run, Command: e.tunnelCommand, StartTime: lh.System.StartTime})
+	e.tunnel = lh.System.OpenTunnel(tunnel.Process{Log: lh.Log, Dir: lh.Run, Command: e.tunnelCommand, StartTime: lh.System.StartTime})
 	return e
 }
 
@@ -89,9 +89,7 @@ func (e *Ingress) Keep(ctx context.Context) error {
 	}
 	servers := e.records.SnapshotPeers(s)
 	cluster := e.cluster(s)
-	if e.connected = e.links.connected(); cluster.HasTunnelProcess {
-		e.connected = e.tunnel.Connected()
-	}
+	e.noteConnected(cluster.HasTunnelProcess)
 	cards, guests := e.survey(s)
 	if len(cards) == 0 || !cluster.HasTunnelProcess {
 		e.tunnel.Stop()

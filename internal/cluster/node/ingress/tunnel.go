@@ -69,6 +69,17 @@ func (e *Ingress) tunnelCommand() (*exec.Cmd, error) {
 		Env: []string{}, Dir: "/", SysProcAttr: e.local.PrivateAccount().Attributes(nil, vmspec.Spec{})}, err
 }
 
+func (e *Ingress) noteConnected(hasProcess bool) {
+	now := e.links.connected()
+	if hasProcess {
+		now = e.tunnel.Connected()
+	}
+	if slices.Sort(now); !slices.Equal(now, e.connected) {
+		e.local.Log.Info("the links of the tunnel have changed", "to", now)
+	}
+	e.connected = now
+}
+
 func (e *Ingress) isConnected(server string) bool { return slices.Contains(e.connected, server) }
 
 // reportMissed tells the status which of some servers have been up for a while, and are not connected.
