@@ -51,7 +51,10 @@ var mishaps = map[string]func(matrix.Setup) string{
 		return "cut a; 1s; kill b; on b; 60s; " + afterLoneWrites(s, s.Card != nic.KindNone)
 	},
 	filtered: func(s matrix.Setup) string {
-		return "no-pulses b; cut a; 40s; " + afterLoneWrites(s, true)
+		if s.Shape == registry.FencedPair && s.Card == nic.KindRouted { // no primary goes on alone, so b hears nothing, and switches a off
+			return "no-pulses b; cut a; 40s; serving b b; boots 0"
+		}
+		return "no-pulses b; cut a; 40s; " + afterLoneWrites(s, s.Card != nic.KindPrivate) // a private guest answers only over the cable that is cut
 	},
 	unheard:  func(s matrix.Setup) string { return "isolate b; 40s; " + afterLoneWrites(s, false) },
 	falseOff: func(matrix.Setup) string { return "port a; port b; cut a; 40s; serving a b; calm" },
