@@ -62,7 +62,7 @@ func (e *end) socket(kind, protocol, port int) (fd int) {
 func newEnd(t *testing.T, ip string, clients, servers []int) *end {
 	e := &end{machine: newMachine(t, unix.CLONE_NEWNET), ip: netip.MustParseAddr(ip), clients: clients, servers: servers, listeners: map[int]int{}, udp: map[int]int{}}
 	e.tun = e.machine.tun(t, "eth0")
-	e.sh(t, "ip address add "+ip+" dev eth0", "ip route add default dev eth0", "ip -6 route add default dev eth0")
+	e.sh(t, "ip address add "+ip+" dev eth0 nodad", "ip route add default dev eth0", "ip -6 route add default dev eth0")
 	_, icmp := e.family()
 	e.raw = e.socket(unix.SOCK_RAW, icmp, 0)
 	for _, port := range servers[:len(servers)-1] {

@@ -163,6 +163,8 @@ func (r *relay) enlarge() {
 
 func (r *relay) abort() {
 	reset(r.host)
+	r.link.aborting.Lock()
+	defer r.link.aborting.Unlock()
 	r.guest.ep.Abort()
 }
 

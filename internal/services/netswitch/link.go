@@ -3,6 +3,7 @@
 package netswitch
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"gvisor.dev/gvisor/pkg/buffer"
@@ -23,6 +24,10 @@ type link struct {
 	pointToPoint bool // it has one guest, whose MAC address the receiver fills in
 	emit         func(event.Frame)
 	dispatcher   atomic.Pointer[stack.NetworkDispatcher]
+
+	// aborting holds packets back while a connection is reset. The stack sends the reset before it frees the ports, and would
+	// refuse a guest that connects from the same port at once.
+	aborting sync.RWMutex
 }
 
 var (
@@ -35,7 +40,9 @@ const maxGSO = 60 << 10
 
 // deliver gives a packet to the stack, which copies it.
 func (l *link) deliver(protocol tcpip.NetworkProtocolNumber, b []byte) {
+	l.aborting.RLock()
 	d := l.dispatcher.Load()
+	l.aborting.RUnlock()
 	if d == nil {
 		return
 	}
