@@ -97,7 +97,7 @@ type duel struct {
 
 	sockets  []int // of TCP
 	heard    []heard
-	turned   map[flow]ft.Time // the guest's exchanges that the peer may have begun anew, by a late answer
+	turned   map[flow]ft.Time // the guest's exchanges that the peer may have started again with a late answer
 	used     map[flow]ft.Time
 	first    packet.IP // the first fragment of the peer's packet
 	admitted bool      // all its fragments so far

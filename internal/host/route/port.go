@@ -220,7 +220,7 @@ func (p *Port) Arrivals() (list []Arrival) {
 	return list
 }
 
-// Close removes the tap. The packets that still wait in it go to the daemon, because the network may be sending them to
+// Close removes the tap. The packets that still wait in it go to the tunnel, because the network may be sending them to
 // this server long after a handover.
 func (p *Port) Close() error {
 	if p.isClosed() {

@@ -5,11 +5,11 @@
 //
 //	network ── uplink ══ filter ══ tap ── gateway ── guest        the primary's server
 //	                       ║
-//	                    endpoint ── daemon ┄┄ tunnel ┄┄ daemon ── endpoint ══ filter ══ uplink        any other server
+//	                    endpoint ┄┄ tunnel ┄┄ endpoint ══ filter ══ uplink        any other server
 //
 // The gateway is part of the replica, and is all that the guest sees of the network: it answers ARP, neighbour discovery, DHCP
 // and DNS, and passes IP packets on unchanged. It keeps no state that a connection needs, so the next primary's gateway can start
-// empty. The daemon installs the filters (package datapath) and runs the tunnel (package ingress), which it reaches through a tap
+// empty. The daemon installs the filters (package datapath) and starts the tunnel (package tunnel), which they reach through a tap
 // called the tunnel endpoint.
 //
 // Only the primary's tap has a carrier, and the filters deliver to the tap that has one. So a failover needs no daemon and no
@@ -35,7 +35,7 @@ import (
 )
 
 // Mark says where a frame comes from or goes to inside a server. It is written into the frame's source MAC address,
-// which has no other use between the gateway, the filters and the daemon.
+// which has no other use between the gateway, the filters and the tunnel.
 type Mark struct {
 	Way    Way
 	Server ServerID // of Forwarded and Through
