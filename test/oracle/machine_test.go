@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// SPDX-License-Identifier: Apache-2.0
-
 // Package oracle compares a guest's network with Linux: the firewall with nftables, the NAT with masquerading, and the resolver with glibc's.
 //
 // Network namespaces stand for the guest and its peers, so their traffic is a real kernel's. A seed chooses what their programs do.

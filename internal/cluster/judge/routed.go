@@ -125,7 +125,7 @@ func (ev *vmEvidence) pathVariant(in registry.Segment) condition.Variant {
 }
 
 // withRoutedVariant words the findings of a silent guest whose only card is routed. tandem is its DHCP server. And while the daemon of
-// its primary's host is away, nobody asks the guest directly, and no packet that has entered at another server reaches it.
+// its primary's host is away, nobody asks the guest directly, and nobody restarts the tunnel there.
 func (ev *vmEvidence) withRoutedVariant(list []condition.Finding) []condition.Finding {
 	cfg, routed := ev.vm.Spec.Route()
 	if !routed || len(ev.cards) != 1 {

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// SPDX-License-Identifier: Apache-2.0
-
 // Package tunnel carries the packets of routed guests between the servers, over QUIC (RFC 9000).
 //
 //	filters ══ tap ── tunnel process ┄┄ UDP ┄┄ tunnel process ── tap ══ filters

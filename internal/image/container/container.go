@@ -205,7 +205,7 @@ func (r containerRoot) hide(name string, here map[string]bool) error {
 	return r.clear(name, here)
 }
 
-// change puts one entry in the place of what was there. A directory over a directory
+// change replaces the entry at a path. A directory over a directory
 // keeps what is in it.
 func (r containerRoot) change(name string, h *tar.Header, body io.Reader) error {
 	kind, _, err := r.Fs.Stat(name)

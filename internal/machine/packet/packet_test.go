@@ -16,7 +16,7 @@ var samples = []Datagram{
 	{netip.MustParseAddrPort("[2001:db8::1]:546"), netip.MustParseAddrPort("[2001:db8::2]:547"), []byte("even")},
 }
 
-// A datagram is read as it was built, without an allocation, and another IP stack accepts its checksum.
+// Parsing returns the datagram that was built and allocates nothing, and another IP stack accepts its checksum.
 func TestDatagram(t *testing.T) {
 	for _, want := range samples {
 		frame := append(want.Frame([6]byte{2}, [6]byte{4}), 0, 0) // with Ethernet's padding
