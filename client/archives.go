@@ -152,6 +152,7 @@ type Moment struct {
 	Archive string    `json:"archive,omitempty"` // the default is the VM's archive, or else the only one
 	Time    time.Time `json:"time,omitzero"`     // the default is the latest
 	Branch  string    `json:"branch,omitempty"`  // needed where several branches have the time
+	Entry   uint64    `json:"entry,omitempty"`   // of the log, with which the moment ends; as in a GroupPlan, with its time and branch
 	AsOf    time.Time `json:"as_of,omitzero"`    // read the bucket as it was then
 }
 
@@ -166,6 +167,9 @@ func (m Moment) query() url.Values {
 	if m.Branch != "" {
 		v.Set("branch", m.Branch)
 	}
+	if m.Entry != 0 {
+		v.Set("entry", fmt.Sprint(m.Entry))
+	}
 	if !m.AsOf.IsZero() {
 		v.Set("as_of", m.AsOf.Format(time.RFC3339Nano))
 	}
@@ -178,7 +182,7 @@ type RewindRequest struct {
 	// As is the name of a new VM. Under its old name the VM gets its old definition. Under another one it has no network, no
 	// backup and no archive. Without As, the VM itself is rewound.
 	As    string `json:"as,omitempty"`
-	Yes   bool   `json:"yes,omitempty"`  // to rewind the VM itself, or to start one whose original still writes to the archive
+	Yes   bool   `json:"yes,omitempty"`  // to rewind the VM itself, to leave its partners out, or to start one whose original still writes to the archive
 	Boot  bool   `json:"boot,omitempty"` // from its disks, instead of continuing with its memory
 	Start bool   `json:"start,omitempty"`
 

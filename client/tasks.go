@@ -17,7 +17,7 @@ import (
 type Task struct {
 	ID string `json:"id"`
 	// Create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, fence-test, rewind,
-	// archive-verify, archive-fetch, put-back, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added.
+	// group-rewind, archive-verify, archive-fetch, put-back, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added.
 	Kind  TaskKind  `json:"kind"`
 	VM    string    `json:"vm,omitempty"`
 	Of    string    `json:"of,omitempty"`                              // the VM that it is made from
@@ -26,6 +26,8 @@ type Task struct {
 	By    string    `json:"by,omitempty"`                              // who asked; absent if the cluster began it by itself
 	Role  Role      `json:"role" jsonschema:"enum=operate,enum=admin"` // that is needed to cancel it
 	Began time.Time `json:"began"`
+
+	Parent string `json:"parent,omitempty"` // the task of which this one is a part; cancelling either cancels both
 
 	State       TaskState `json:"state"`
 	Phase       string    `json:"phase,omitempty"` // the present phase, or the last one
@@ -62,6 +64,7 @@ const (
 	TaskEvacuate      TaskKind = "evacuate"
 	TaskFenceTest     TaskKind = "fence-test"
 	TaskRewind        TaskKind = "rewind"         // ArchiveJob
+	TaskGroupRewind   TaskKind = "group-rewind"   // GroupPlan
 	TaskArchiveVerify TaskKind = "archive-verify" // ArchiveJob
 	TaskArchiveFetch  TaskKind = "archive-fetch"
 	TaskPutBack       TaskKind = "put-back" // PutBackSummary

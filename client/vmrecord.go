@@ -39,6 +39,8 @@ type VMRecord struct {
 
 	FormerSnapshots []string `json:"former_snapshots,omitempty"` // that earlier VMs of this name had left when it was created
 
+	Succession Succession `json:"succession,omitzero"`
+
 	Variables Variables `json:"-"` // that a VM is created with; they are stored beside its record
 }
 

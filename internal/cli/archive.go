@@ -22,7 +22,7 @@ func archiveCommand() *cobra.Command {
 			"as it was at any second, and 'tandem archive restore' brings it back after the loss of the whole cluster.\nSee docs/data/archive.md.",
 		Example: "  tandem archive add offsite s3://bucket/plant\n  tandem set db --archive offsite --archive-keep 7d\n  tandem archive history db"}
 	return group(c, addArchiveCommand(), confirmArchiveCommand(), listArchivesCommand(), removeArchiveCommand(), historyCommand(), verifyArchiveCommand(),
-		restoreArchiveCommand(), openCommand(), lsCommand(), fetchCommand(), putBackCommand(), mountCommand(), diffCommand(),
+		restoreArchiveCommand(), leaveArchiveCommand(), openCommand(), lsCommand(), fetchCommand(), putBackCommand(), mountCommand(), diffCommand(),
 		versionsCommand(), bisectCommand(), exportMomentCommand(), archivedRecordingCommand(), pruneCommand())
 }
 

@@ -106,7 +106,8 @@ func pruneArchive(ctx context.Context, a *archives.Direct, vms []string, what ar
 	if err != nil {
 		return all, err
 	}
-	if len(vms) == 0 {
+	whole := len(vms) == 0
+	if whole {
 		vms = held
 	}
 	var failed []error
@@ -123,6 +124,9 @@ func pruneArchive(ctx context.Context, a *archives.Direct, vms []string, what ar
 		default:
 			failed = append(failed, fmt.Errorf("prune %s: %w", vm, err))
 		}
+	}
+	if whole && !what.DryRun && len(failed) == 0 {
+		return all, a.PruneSites(ctx, max(what.Keep, what.Daily), time.Now())
 	}
 	return all, errors.Join(failed...)
 }

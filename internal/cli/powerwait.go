@@ -84,7 +84,7 @@ func isUp(ctx context.Context, daemon *client.Client, host string) bool {
 // whyNotRunning returns whole sentences.
 func whyNotRunning(v client.VMInfo) string {
 	for _, c := range v.Conditions {
-		if c.Kind == condition.NotRunning {
+		if c.Kind == condition.NotRunning || c.Kind == condition.Replaced {
 			return cmp.Or(c.Evidence, c.Summary) + ". " + c.Remedy
 		}
 	}

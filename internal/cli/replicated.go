@@ -75,18 +75,18 @@ type staleStart struct{ client.StaleStartRequest }
 
 func (s *staleStart) add(c *cobra.Command) {
 	c.Flags().StringVar(&s.Host, "from-stale", "", "host whose stale copy of the replicated disks the VM starts from, if the current copy is lost")
-	c.Flags().BoolVar(&s.AcceptLoss, "yes", false, "accept the loss of data that --from-stale describes")
+	c.Flags().BoolVar(&s.AcceptLoss, "yes", false, "accept the loss of data that --from-stale describes, or start a VM that another site has replaced")
 }
 
 // start starts a VM, from a stale copy if the flags say so.
-func (s *staleStart) start(ctx context.Context, w io.Writer, daemon *client.Client, vm string) error {
+func (s *staleStart) start(ctx context.Context, c *cobra.Command, daemon *client.Client, vm string) error {
 	if s.Host == "" {
-		yes := true
-		return daemon.ChangeVM(ctx, vm, client.VMChange{Power: &yes})
+		loss := gate{yes: s.AcceptLoss}
+		return loss.ifAsked(ctx, c, func(ctx context.Context) error { return daemon.ChangeVM(ctx, vm, client.VMChange{Power: new(true)}) })
 	}
 	answer, err := daemon.StartStale(ctx, vm, s.StaleStartRequest)
 	if err == nil {
-		fmt.Fprintln(w, answer.Loss+".")
+		fmt.Fprintln(c.ErrOrStderr(), answer.Loss+".")
 	}
 	return err
 }

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -30,14 +29,17 @@ type rewindFlags struct {
 	disks []string
 	ft    bool
 	leave bool
+	dry   bool
 }
 
 func (r *rewindFlags) add(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&r.leave, "no-wait", false, "return without waiting; tandem task list shows the progress")
+	f.BoolVar(&r.dry, "dry-run", false, "only show the plan")
+	f.BoolVar(&r.DiscardPresent, "discard-present", false, "overwrite a VM even if its archive lacks its present state, which is then lost")
 	f.BoolVar(&r.Boot, "boot", false, "boot from the disks, as after a power cut, instead of continuing with the memory")
 	f.StringArrayVar(&r.disks, "disk", nil, "for a new VM: 'replicated' (the default) or the nbd:// address of a disk to create, for each disk in order; may be repeated")
-	f.StringArrayVar(&r.Networks, "network", nil, "for a new VM: its network, as for tandem create; may be repeated; default: none under another name, else those it had")
+	f.StringArrayVar(&r.Networks, "network", nil, "for a new VM: its network, as for tandem create, or VM=NETWORK with several VMs; may be repeated; default: none under another name, else those it had")
 	f.BoolVar(&r.ft, "ft", false, "for a new VM: protect it with a backup; default: no under another name, else the setting it had")
 }
 
@@ -83,7 +85,7 @@ func runArchiveJob(ctx context.Context, c *cobra.Command, a *asks, vm string, le
 
 func rewindCommand() *cobra.Command {
 	var r rewindFlags
-	c := asking("rewind NAME --to TIME", "Make a VM as it was at any second, from its archive", 1, 1, "the name of a VM",
+	c := asking("rewind NAME... --to TIME", "Make one VM or several as they were at any second, from their archive", 1, maxNamed, "the names of VMs",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
 			if r.Moment, err = r.to.required(); err != nil {
 				return err
@@ -91,53 +93,24 @@ func rewindCommand() *cobra.Command {
 			if c.Flags().Changed("as") && r.As == "" {
 				return usageError{errors.New("--as is empty: give the name of the new VM")}
 			}
+			if len(list) > 1 || r.dry {
+				return r.runGroup(ctx, c, a, client.GroupRequest{}, list)
+			}
 			return r.run(ctx, c, a, list[0])
 		})
 	c.Long = "With --as, a second VM continues from that moment, with its memory and without a network, and the first is not touched.\n" +
 		"Without it, the VM itself is stopped and continues from that moment. Its archive keeps the history that it leaves behind,\nso a rewind can be taken back by another.\n\n" +
+		"Several VMs go back to one moment, at which none has received a packet that another has not yet sent, so their connections\nstay open. Either all are rewound, or none.\n\n" +
 		"TIME is in this host's zone unless it names one: 14:02:07, 'yesterday 23:10', '2026-12-17 14:02:07 UTC', '10m ago' or\nlatest. 'tandem archive history' shows what the archive has."
-	c.Example = "  tandem rewind db --to 14:02:07 --as db-before\n  tandem rewind db --to '10m ago' --boot --yes"
+	c.Example = "  tandem rewind db --to 14:02:07 --as db-before\n  tandem rewind db --to '10m ago' --boot --yes\n  tandem rewind web db --to 14:02:07"
 	r.to.add(c, "to", "moment to go back to")
 	r.add(c)
 	f := c.Flags()
 	f.StringVar(&r.As, "as", "", "name of a second VM to create; default: rewind the VM itself")
-	f.BoolVar(&r.Yes, "yes", false, "confirm that the VM itself is to be rewound")
-	f.BoolVar(&r.DiscardPresent, "discard-present", false, "rewind the VM itself even if its archive lacks its present state, which is then lost")
+	f.BoolVar(&r.Yes, "yes", false, "confirm that the VMs themselves are to be rewound, also if they then disagree with others")
 	f.BoolVar(&r.RewriteDisks, "rewrite-disks", false, "trust nothing on the VM's disks, and write every block; for a drive that may have damaged them")
 	f.BoolVar(&r.Start, "start", true, "start a new VM")
 	f.StringVar((*string)(&r.OtherDisks), "other-disks", "", "keep or overwrite, if a drive no longer holds the disk that it had then; as for tandem snapshot restore")
-	return c
-}
-
-func restoreArchiveCommand() *cobra.Command {
-	var r rewindFlags
-	var place placeFlags
-	c := asking("restore ADDRESS [NAME]", "Bring back a VM from an archive, also on an empty cluster", 1, 2, "the address of an archive, and the name of a VM",
-		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
-			if r.Moment, err = r.to.moment(); err != nil {
-				return err
-			}
-			if r.Archive, err = place.know(c, a, list[0], r.AsOf); err != nil {
-				return err
-			}
-			if len(list) == 1 {
-				vms, err := a.client().ArchivedVMs(ctx, r.Archive, r.AsOf)
-				return cmp.Or[error](err, usageError{fmt.Errorf("name the VM to restore; the archive has: %s", cmp.Or(strings.Join(vms, ", "), "none"))})
-			}
-			r.As = cmp.Or(r.As, list[1])
-			return r.run(ctx, c, a, list[1])
-		})
-	c.Long = "Needs only the address, the credentials and the key. The cluster adds the archive, and the VM gets its definition, its\n" +
-		"boot files, its schedules and its memory back, and goes on writing to that archive. Without NAME, the VMs are listed.\n\n" + addressHelp
-	c.Example = "  tandem archive restore s3://bucket/plant db --start\n  tandem archive restore /mnt/nas/tandem db --key-file nas.key --to 'yesterday 23:10' --boot"
-	r.to.addTime(c, "to", "moment to restore; default: the latest")
-	r.add(c)
-	r.to.addView(c)
-	place.addAll(c)
-	f := c.Flags()
-	f.StringVar(&r.As, "as", "", "another name for the VM, which then has no network, backup or archive")
-	f.BoolVar(&r.Start, "start", false, "start the VM")
-	f.BoolVar(&r.Yes, "yes", false, "start it even if the original is still writing to the archive")
 	return c
 }
 

@@ -89,7 +89,7 @@ func startCommand() *cobra.Command {
 				return err
 			}
 		}
-		if err := stale.start(ctx, c.ErrOrStderr(), daemon, list[0]); err != nil {
+		if err := stale.start(ctx, c, daemon, list[0]); err != nil {
 			return err
 		}
 		if !leave && wait.port == 0 {

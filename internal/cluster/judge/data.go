@@ -87,3 +87,19 @@ func archiveRules(a *client.ArchiveStatus) (list []condition.Finding) {
 	}
 	return list
 }
+
+// replacedRule finds a VM whose work another site has taken over.
+func replacedRule(i *registry.VMInfo) []condition.Finding {
+	r := i.Succession.Replaced
+	if r == nil {
+		return nil
+	}
+	summary := "another site has replaced it"
+	switch {
+	case !i.Off():
+		summary += ", and both may be serving"
+	case r.Stopped:
+		summary += ", so it is kept off"
+	}
+	return []condition.Finding{{Kind: condition.Replaced, Summary: summary, Evidence: "it " + r.String(), Values: map[string]string{"archive": i.Spec.Archive().Name}}}
+}

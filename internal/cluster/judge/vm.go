@@ -79,7 +79,7 @@ func (sv Survey) Describe(i *registry.VMInfo, f Facts) {
 	i.Address = ev.shownAddress(i.Address)
 
 	found := slices.Concat(
-		copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), ev.conflictRule(), partRule(i, f.Primary), stuckTakeoverRule(i, f),
+		copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), replacedRule(i), ev.conflictRule(), partRule(i, f.Primary), stuckTakeoverRule(i, f),
 		waitingRule(f), sv.tieRules(i, f), ev.addressRules(i), ev.guestRules(), ev.warningRules(), ev.lanRules(), ev.blockedRule(i.Health),
 		ev.hindranceRules(f), guestSpaceRule(i, f), alarmRule(i, f),
 	)

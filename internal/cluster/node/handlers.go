@@ -58,6 +58,9 @@ func (n *Node) changeVM(ctx context.Context, name string, q client.VMChange) (re
 			return registry.VM{}, err
 		}
 	}
+	if q.Power != nil && *q.Power && !n.local.Witness {
+		n.succession.BeforeStart(ctx, name)
+	}
 	v, err := n.editor.Change(ctx, name, q)
 	if err == nil && (q.Settings["archive_keep"] != nil || q.Settings["archive_daily"] != nil) {
 		err = n.archives.NotePeriods(ctx, v)

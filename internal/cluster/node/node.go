@@ -89,53 +89,54 @@ import (
 
 // Node is a running daemon. It connects the parts, and runs their controllers (controllers.go).
 type Node struct {
-	local     *local.Host
-	records   *records.Records
-	peers     *peers.Peers
-	health    *health.Monitor
-	cache     *bootfiles.Cache
-	finder    *bootfiles.Finder
-	table     *processes.Table
-	ingress   *ingress.Ingress
-	evidence  *evidence.Collector
-	executor  *processes.Executor
-	planner   *planner.Planner
-	reporter  *status.Reporter
-	sampler   *samples.Sampler
-	outages   *report.Recorder
-	relay     *relay.Relay
-	keys      *member.Keys
-	admitter  *member.Admitter
-	rotation  *member.Rotation
-	member    *member.Member
-	forks     *forkcontroller.Controller
-	catalog   *snapshots.Catalog
-	transfer  *snapshots.Transfer
-	scheduler *snapshots.Scheduler
-	storage   *disks.Storage
-	filler    *disks.Filler
-	changer   *hardware.Changer
-	drives    *disks.Drives
-	verifier  *disks.Verifier
-	creator   *vms.Creator
-	editor    *vms.Editor
-	archives  *archives.Catalog
-	shipper   *archives.Shipper
-	rewinder  *archives.Rewinder
-	hosts     *hosts.Hosts
-	rescuer   *rescue.Rescuer
-	ties      *tiebreakcontroller.Controller
-	fences    *fencing.Devices
-	addresses *addresses.Controller
-	agents    *addresses.Agents
-	gate      *access.Gate
-	trail     *auditing.Trail
-	notifier  *notifications.Notifier
-	power     *power.Manager
-	hub       *api.Hub
-	tasks     *tasks.Runner
-	announcer *presence.Announcer
-	mover     *planner.Mover
+	local      *local.Host
+	records    *records.Records
+	peers      *peers.Peers
+	health     *health.Monitor
+	cache      *bootfiles.Cache
+	finder     *bootfiles.Finder
+	table      *processes.Table
+	ingress    *ingress.Ingress
+	evidence   *evidence.Collector
+	executor   *processes.Executor
+	planner    *planner.Planner
+	reporter   *status.Reporter
+	sampler    *samples.Sampler
+	outages    *report.Recorder
+	relay      *relay.Relay
+	keys       *member.Keys
+	admitter   *member.Admitter
+	rotation   *member.Rotation
+	member     *member.Member
+	forks      *forkcontroller.Controller
+	catalog    *snapshots.Catalog
+	transfer   *snapshots.Transfer
+	scheduler  *snapshots.Scheduler
+	storage    *disks.Storage
+	filler     *disks.Filler
+	changer    *hardware.Changer
+	drives     *disks.Drives
+	verifier   *disks.Verifier
+	creator    *vms.Creator
+	editor     *vms.Editor
+	archives   *archives.Catalog
+	shipper    *archives.Shipper
+	rewinder   *archives.Rewinder
+	succession *archives.Succession
+	hosts      *hosts.Hosts
+	rescuer    *rescue.Rescuer
+	ties       *tiebreakcontroller.Controller
+	fences     *fencing.Devices
+	addresses  *addresses.Controller
+	agents     *addresses.Agents
+	gate       *access.Gate
+	trail      *auditing.Trail
+	notifier   *notifications.Notifier
+	power      *power.Manager
+	hub        *api.Hub
+	tasks      *tasks.Runner
+	announcer  *presence.Announcer
+	mover      *planner.Mover
 
 	leaving atomic.Bool        // the host leaves its cluster when this run ends
 	restart context.CancelFunc // ends this run; set by Serve
@@ -185,8 +186,6 @@ func New(opt local.Options) (*Node, error) {
 		Catalog: n.catalog, Transfer: n.transfer, Scheduler: n.scheduler, Filler: n.filler, Changer: n.changer, Room: n.tasks.Room}
 	n.creator, n.editor = vms.NewCreator(forVMs), vms.NewEditor(forVMs)
 	n.archives, n.shipper = archives.NewCatalog(rc), archives.NewShipper(lh, rc, n.table, n.transfer)
-	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
-		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay})
 	n.hosts = hosts.NewHosts(rc, ps, n.forks, n.rotation, n.catalog, n.tasks)
 	n.rescuer = &rescue.Rescuer{Advisor: advisor, Forks: n.forks, Hosts: n.hosts, Storage: n.storage, Drives: n.drives}
 	n.fences = fencing.NewDevices(lh, rc, ps, n.tasks)
@@ -197,6 +196,10 @@ func New(opt local.Options) (*Node, error) {
 	n.gate = access.NewGate(lh, rc, ps)
 	n.trail = auditing.NewTrail(lh, rc, ps)
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
+	n.succession = archives.NewSuccession(lh, rc)
+	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
+		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay,
+		Secrets: archives.SecretSetters{Target: n.notifier.PutNotification, Check: n.editor.SetSecret, Agent: n.agents.Set}})
 	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay, n.tasks, n.ties)
 	return n, nil
 }

@@ -46,6 +46,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"GET vms/{name}/disk-piece":                  n.storage.ServeDiskPiece,
 		"POST vms/{name}/verify-idle":                api.Answer(api.NamedWithBody(n.storage.VerifyIdle)),
 		"GET vms/{name}/archive":                     api.Answer(api.NamedWithQuery(n.archives.Timeline)),
+		"GET vms/{name}/archive/present":             api.Answer(api.Named(n.rewinder.AwaitPresent)),
 		"POST archives/{name}/confirm":               api.Answer(retrying(api.NamedWithBody(n.archives.Confirm))),
 		"GET " + ingress.PeerRoute:                   n.ingress.Serve,
 		"GET samples":                                api.Answer(api.WithQuery(n.sampler.LocalSamples)),

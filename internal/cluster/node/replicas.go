@@ -94,7 +94,7 @@ func (cs *controllers) act(ctx context.Context, c *etcd.Client, s *registry.Snap
 	cs.table.Exclusively(func() {
 		for _, a := range d.Actions {
 			boots := a.Kind == cluster.StartPrimary || a.Kind == cluster.ColdRestart
-			if a.By != cs.records.Self() || boots && !cs.forks.MayStart(a.VM) {
+			if a.By != cs.records.Self() || boots && (!cs.forks.MayStart(a.VM) || cs.succession.Delays(ctx, s, a.VM)) {
 				continue
 			}
 			if !cs.cache.WaitsForBootFiles(ctx, s, a) {

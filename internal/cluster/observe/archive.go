@@ -3,6 +3,7 @@
 package observe
 
 import (
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -67,4 +68,11 @@ func risksOf(s *registry.Snapshot, vm string, r registry.Archived, now time.Time
 			host.Name+" could not continue the history after a failover: "+other.Unready)
 	}
 	return list
+}
+
+// HasOnlyDefinition reports whether a VM was recovered from a cluster backup, and no host has any of its replicated disks.
+func HasOnlyDefinition(s *registry.Snapshot, v registry.VM) bool {
+	disks := v.Spec.ReplicatedDisks()
+	recovered := s.States[v.Name].Epoch == 0 && s.Claims[v.Name].Epoch >= RestoreEpochs && s.Provisioning(v) == nil
+	return recovered && !v.Deleted && len(disks) > 0 && !slices.ContainsFunc(disks, func(d string) bool { return len(HoldersOf(s, d)) > 0 })
 }

@@ -44,6 +44,7 @@ type Archived struct {
 	Clock   string                `json:"clock,omitempty"`
 	Rival   time.Time             `json:"rival,omitzero"` // when another VM last wrote to the history
 	Traffic client.ArchiveTraffic `json:"traffic,omitzero"`
+	Hosts   []uint32              `json:"hosts,omitempty"`   // the addresses from which the guest sends, as history.Host
 	Unready string                `json:"unready,omitempty"` // why this host could not continue the history
 	Ready   bool                  `json:"ready,omitempty"`   // it has shown that it could
 	Waiting time.Time             `json:"waiting,omitzero"`  // since when it has log of an earlier primary to upload

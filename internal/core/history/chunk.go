@@ -21,6 +21,9 @@ type Chunk struct {
 	Urgent      bool     // the guest has written to a disk, or sent data
 	Written     []Extent // by requests that began or ended
 	Batch       []byte   // see package replay
+
+	Packets []Packet
+	Unnoted bool // Packets may lack some, as in all chunks of release 0.11
 }
 
 // Broken reports that the machine has changed in a way that no entry describes, so no replay can pass this chunk.
@@ -42,12 +45,26 @@ func (k *Chunk) state(c *state.Coder) {
 	}
 }
 
-// Append appends the chunk's encoding.
-func (k *Chunk) Append(b []byte) []byte { return encode(b, k.state) }
+// Append appends the chunk's encoding. Its packets come first, as the batch of a chunk without entries, which earlier releases skip.
+func (k *Chunk) Append(b []byte) []byte {
+	if !k.Unnoted && (k.Last > k.After || len(k.Packets) > 0) {
+		notes := Chunk{After: k.After, Last: k.After, Time: k.Time, Batch: encodePackets(k.Packets, k.After)}
+		b = encode(b, notes.state)
+	}
+	return encode(b, k.state)
+}
 
 // DecodeChunk reads a chunk from the start of b.
 func DecodeChunk(b []byte) (k Chunk, rest []byte, err error) {
 	rest, err = decode(b, k.state)
+	if hasNotes := k.Last == k.After && len(k.Batch) > 0; err != nil || !hasNotes {
+		k.Unnoted = k.Last > k.After
+		return k, rest, err
+	}
+	packets, err := decodePackets(k.Batch, k.After)
+	if k = (Chunk{Packets: packets}); err == nil {
+		rest, err = decode(rest, k.state)
+	}
 	return k, rest, err
 }
 

@@ -18,6 +18,11 @@ type Log struct {
 	coder   replay.Encoder
 	broken  bool // the next entry is left out
 
+	arriving []Packet // with the next entry
+	leaving  []Packet // with the group that is open
+	unnoted  bool     // one of those could not be noted
+	inGroup  bool     // the last entry has not ended its group
+
 	kept  []Chunk
 	bytes int // of kept
 	sent  int // how many of kept
@@ -37,6 +42,7 @@ func (l *Log) Append(e event.Entry, at Millis) {
 	if l.broken || e.Seq != l.open.Last+1 {
 		l.Close(at)
 		l.open.Last, l.broken = e.Seq, false
+		l.notePackets(e)
 		l.keep(at)
 		return
 	}
@@ -49,9 +55,48 @@ func (l *Log) Append(e event.Entry, at Millis) {
 		l.Append(e, at)
 		return
 	}
-	if l.open.Batch, l.open.Last = batch, e.Seq; len(batch) >= fullBatch {
+	l.open.Batch, l.open.Last = batch, e.Seq
+	if l.notePackets(e); len(batch) >= fullBatch || len(l.open.Packets) >= maxNotes/2 {
 		l.Close(at + 1)
 	}
+}
+
+// Receives notes a frame that the next entry gives to the guest. Its data is missing if only another copy has seen it.
+func (l *Log) Receives(f event.Frame) {
+	p, ok := PacketOf(f)
+	if l.unnoted = l.unnoted || len(f.Data) == 0; ok {
+		l.arriving = append(l.arriving, p)
+	}
+}
+
+// Sent notes a frame that the guest has sent with the entries so far, as Receives does.
+func (l *Log) Sent(f event.Frame) {
+	p, ok := PacketOf(f)
+	if l.unnoted = l.unnoted || len(f.Data) == 0; ok {
+		p.Sent = true
+		l.leaving = append(l.leaving, p)
+	}
+	if !l.inGroup {
+		l.leaving = l.take(l.leaving)
+	}
+}
+
+// notePackets adds the packets that waited for an entry. A replay applies only whole groups, so a frame is sent at the end of its group.
+func (l *Log) notePackets(e event.Entry) {
+	l.arriving = l.take(l.arriving)
+	if l.inGroup = !e.GoLive; e.GoLive {
+		l.leaving = l.take(l.leaving)
+	}
+}
+
+// take moves packets into the open chunk at its last entry, and returns the empty list.
+func (l *Log) take(list []Packet) []Packet {
+	l.open.Unnoted, l.unnoted = l.open.Unnoted || l.unnoted || len(l.open.Packets)+len(list) > maxNotes, false
+	for i := 0; i < len(list) && !l.open.Unnoted; i++ {
+		list[i].Entry = l.open.Last
+		l.open.Packets = append(l.open.Packets, list[i])
+	}
+	return list[:0]
 }
 
 // Break notes that the machine has changed in a way that no entry describes.
@@ -105,7 +150,7 @@ func (l *Log) keep(at Millis) {
 	}
 }
 
-func (k *Chunk) size() int { return 128 + cap(k.Batch) + 24*len(k.Written) }
+func (k *Chunk) size() int { return 128 + cap(k.Batch) + 24*len(k.Written) + 40*cap(k.Packets) }
 
 func (l *Log) dropOldest() {
 	l.bytes -= l.kept[0].size()

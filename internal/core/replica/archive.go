@@ -25,6 +25,7 @@ type archiver struct {
 	uncertain ft.Slots            // where a replay may not know what the disk holds, as after a failed write
 	repaired  ft.Slots            // likewise, until a base is stored that was fixed after the repair
 	drives    ft.Slots            // that hold a disk
+	offered   []event.Frame       // of the entry that is being made
 
 	arrivals []arrival // of entries that a backup has not applied yet
 	epoch    ft.Time   // the Unix time at which the replica's clock read 0
@@ -138,6 +139,8 @@ func (a *archiver) logged(e event.Entry) {
 		a.changedMedium(in)
 	case event.Control:
 		a.resized(in)
+	case event.Frames:
+		a.receives(in)
 	}
 	for len(a.arrivals) > 0 && a.arrivals[0].last < e.Seq {
 		a.arrivals = a.arrivals[1:]
@@ -148,6 +151,25 @@ func (a *archiver) logged(e event.Entry) {
 	}
 	a.log.Append(e, a.millis(at))
 	a.base.logged(e)
+}
+
+// offer sees an input before a primary applies it, because the entry of a machine with checkpoints lacks the frames.
+func (a *archiver) offer(in event.Input) {
+	if frames, is := in.(event.Frames); is && a != nil {
+		a.offered = frames.Frames
+	}
+}
+
+func (a *archiver) receives(in event.Frames) {
+	if len(in.Frames) == 0 {
+		in.Frames = a.offered
+	}
+	if a.offered = nil; len(in.Frames) == 0 {
+		a.log.Receives(event.Frame{})
+	}
+	for _, f := range in.Frames {
+		a.log.Receives(f)
+	}
 }
 
 // completed returns a completion as the archive keeps it: without the data that a replay finds on its own disk.
@@ -204,7 +226,7 @@ func (a *archiver) emitted(o event.OutputBody) {
 			a.pending = append(a.pending, o)
 		}
 	case event.FrameOut:
-		if !onlyAnswersProbe(o.Frame.Data) {
+		if a.log.Sent(o.Frame); !onlyAnswersProbe(o.Frame.Data) {
 			a.log.Urge()
 		}
 	}

@@ -269,6 +269,9 @@ func (r *backup) applied(e event.Entry) {
 		r.tracked[in.Device].completed(in)
 	}
 	r.archiver.logged(e)
+	if r.archiver != nil && e.Input.Kind() == event.KindOutputMark { // the archive notes a frame at the same entry as the primary does
+		r.keepOutputs()
+	}
 }
 
 // follow does what an operation asks of a backup.

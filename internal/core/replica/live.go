@@ -61,6 +61,7 @@ func (r *live) record(in event.Input) {
 	if r.done != nil {
 		return
 	}
+	r.archiver.offer(in)
 	if err := r.engine.apply(in); err != nil {
 		r.fail(fmt.Errorf("record %T: %w", in, err))
 		return

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"tandem/internal/core/history"
 	"tandem/internal/core/replay"
@@ -33,6 +34,9 @@ func (j *Job) feed(ctx context.Context, to io.Writer, until history.Millis) erro
 			entries, err := replay.ReadBatch(k.Batch)
 			if err != nil || len(entries) == 0 || entries[0].Seq > last+1 || entries[len(entries)-1].Seq != k.Last {
 				return &archive.DamageError{Object: fmt.Sprintf("with the entries after %d", last), Why: "does not have them"}
+			}
+			if j.Moment.Last != 0 && j.Moment.Last < k.Last {
+				k.Last, entries = j.Moment.Last, entries[:j.Moment.Last+1-entries[0].Seq]
 			}
 			for _, e := range entries[last+1-entries[0].Seq:] {
 				if err := w.Append(e); err != nil {
@@ -98,13 +102,18 @@ func (j *Job) writeMachine(ctx context.Context, to io.Writer) error {
 	return r.Copy(ctx, to, images[archive.StateImage])
 }
 
-// readLog calls each for the chunks that the base has itself, and then for those up to a time.
+// readLog calls each for the chunks that the base has itself, and then for those up to a time, or up to the moment's last entry.
 func (j *Job) readLog(ctx context.Context, until history.Millis, each func(history.Chunk) error) error {
 	base := j.Moment.Base
 	if err := j.History.ReadBaseLog(ctx, base, each); err != nil {
 		return err
 	}
 	needed := j.Moment.Log
+	end := j.Moment.Last
+	if end != 0 {
+		until = archive.Forever
+		needed = slices.DeleteFunc(slices.Clone(needed), func(s archive.Segment) bool { return s.After >= end })
+	}
 	for len(needed) > 0 && needed[len(needed)-1].From > until {
 		needed = needed[:len(needed)-1]
 	}
@@ -116,6 +125,8 @@ func (j *Job) readLog(ctx context.Context, until history.Millis, each func(histo
 		switch {
 		case k.Last < last: // another segment had it
 			return true, nil
+		case end != 0 && last >= end:
+			return false, nil
 		case k.Time > until:
 			return k.Last == last, nil
 		}

@@ -96,6 +96,7 @@ func (w *Writer) takeChunk(s *segmenter, k *history.Chunk, encoded []byte) {
 	}
 	l.begun, l.last = true, k.Last
 	l.add(k)
+	w.talk.add(k)
 	w.mu.Unlock()
 	busy := history.Millis(max(w.Interval, MinInterval).Milliseconds())
 	idle := max(busy, idleEvery)

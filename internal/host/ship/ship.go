@@ -26,6 +26,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -56,6 +57,8 @@ type VM interface {
 	Definition(context.Context) (json.RawMessage, map[string]string, error)
 	// Data calls each, in order, for the ranges of bytes of a disk that may hold data.
 	Data(ctx context.Context, slot event.DeviceID, each func(start, end uint64)) error
+	// Owners returns the names of the cluster's other VMs by their addresses.
+	Owners() map[history.Host][]string
 	// Notice is told of trouble that may be over before anybody looks at the Progress.
 	Notice(error)
 }
@@ -78,6 +81,7 @@ type Progress struct {
 	Base    history.Millis // of the newest one
 	Copied  uint64         // bytes of the base that is being taken
 
+	Hosts []history.Host // the addresses from which the guest sends
 	Findings
 	Trouble error
 	Since   time.Time // of the trouble
@@ -96,6 +100,7 @@ type Writer struct {
 	copied  uint64
 	trouble trouble
 	proof   proof
+	talk    talk
 
 	bases          bases      // only its goroutine uses it
 	comparison     comparison // likewise
@@ -141,6 +146,7 @@ func (w *Writer) Ship(ctx context.Context) error {
 	helpers.Go(func() { w.keepBases(ctx) })
 	helpers.Go(func() { w.keepProving(ctx) })
 	helpers.Go(func() { w.keepPruning(ctx) })
+	helpers.Go(func() { w.keepContacts(ctx) })
 	return w.receive(ctx)
 }
 
@@ -149,7 +155,7 @@ func (w *Writer) Progress() Progress {
 	spool := w.Spool.state()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	p := Progress{Copied: w.copied, Findings: w.proof.Findings}
+	p := Progress{Copied: w.copied, Hosts: slices.Clip(w.talk.own), Findings: w.proof.Findings}
 	for _, t := range []trouble{spool.backlog(), w.proof.trouble, w.trouble, spool.trouble} { // the last one is nearest to the cause
 		if t.err != nil {
 			p.Trouble, p.Since = t.err, t.since

@@ -44,7 +44,8 @@ type primary struct {
 	notices     []error
 }
 
-func (p *primary) Policy() Policy { return Policy{Compare: history.Millis(p.compare.Load())} }
+func (*primary) Owners() map[history.Host][]string { return nil }
+func (p *primary) Policy() Policy                  { return Policy{Compare: history.Millis(p.compare.Load())} }
 
 func (p *primary) clock() history.Millis {
 	p.mu.Lock()

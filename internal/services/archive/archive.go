@@ -10,6 +10,9 @@
 //	VM/log/HOUR/FROM-UNTIL-RUN-AFTER-LAST  a segment of the log
 //	VM/runs/RUN-BRANCH            who wrote a run (tree.go)
 //	VM/runs/rewind-TIME-BRANCH    which moment a branch continues from then on
+//	VM/runs/takeover-TIME-BRANCH  that a branch replaces the others (takeover.go)
+//	VM/contacts/BRANCH-COUNTDOWN  the VM's addresses, and the VMs that it talks to (contacts.go)
+//	site/CLUSTER-COUNTDOWN        what a cluster has beside the histories (site.go)
 //
 // An object is written once and never changed, and a base is written after all that it refers to. So a writer needs no
 // right to delete, and a crash leaves nothing that a reader would use. Everything is compressed, encrypted and
@@ -185,6 +188,7 @@ type History struct {
 
 	own    Author     // see As
 	choice string     // see On
+	others bool       // see Others
 	cache  *blobCache // see Cached
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/history"
+	"tandem/internal/machine/event"
 )
 
 // Moment is what it takes to restore a VM at a time.
@@ -16,6 +17,7 @@ type Moment struct {
 	Branch Branch
 	Base   *Base
 	Log    []Segment // it may have later entries too
+	Last   event.Seq // if it is not 0, the moment ends with this entry, which was made at about Time
 
 	Cut     bool           // it is the latest moment only because the log has a gap there
 	Later   history.Millis // if it was asked for as the latest: a later time of which another run has log
@@ -51,7 +53,20 @@ func (h *History) Find(ctx context.Context, at, until history.Millis) (Moment, e
 	return m, err
 }
 
+// FindEntry returns the moment that ends with an entry, which was made at a time. The history must be On that entry's run.
+func (h *History) FindEntry(ctx context.Context, at history.Millis, last event.Seq) (Moment, error) {
+	m, err := h.Find(ctx, at, at)
+	for err == nil && m.Base.Last > last {
+		m, err = h.Find(ctx, m.Base.Time-1, at)
+	}
+	m.Time, m.Last = at, last
+	return m, err
+}
+
 func (h *History) chosen(t *tree, r Run) bool {
+	if h.others && t.branchOf(r) == h.own.Branch {
+		return false
+	}
 	return h.choice == "" || h.choice == r.Text() || h.choice == t.branchOf(r).Text()
 }
 

@@ -76,6 +76,8 @@ func (h *History) Prune(ctx context.Context, what Pruning, now time.Time) (done 
 	p.retain(ctx)
 	p.markKept(ctx)
 	partial := p.markPartial(ctx)
+	contacts, err := h.outdatedVersions(ctx, contactsDir, p.horizon)
+	p.notice(err)
 	if p.failure != nil {
 		return done, p.failure
 	}
@@ -83,7 +85,7 @@ func (h *History) Prune(ctx context.Context, what Pruning, now time.Time) (done 
 		return done, err
 	}
 	steps, done := p.unneeded()
-	for _, names := range append([][]string{partial}, steps...) {
+	for _, names := range append([][]string{partial, contacts}, steps...) {
 		if err == nil && !p.DryRun {
 			err = h.deleteAll(ctx, names)
 		}

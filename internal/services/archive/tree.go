@@ -19,10 +19,11 @@ import (
 //	branch b              └─► run 3 ──────────    restored on a new cluster
 
 const (
-	runsDir     = "runs/"
-	runForm     = "%016x-%08x"
-	rewindForm  = "rewind-%014d-%08x"
-	periodsForm = "periods-%014d-%08x"
+	runsDir      = "runs/"
+	runForm      = "%016x-%08x"
+	rewindForm   = "rewind-%014d-%08x"
+	periodsForm  = "periods-%014d-%08x"
+	takeoverForm = "takeover-%014d-%08x"
 )
 
 // Branch identifies one VM of one cluster. Runs without a record, as release 0.5.0 wrote them, are on branch 0.
@@ -58,6 +59,9 @@ func (h History) As(own Author) *History { h.own = own; return &h }
 // On returns the history in which Find sees only the branch or the run with a Text. An empty choice is all of them.
 func (h History) On(choice string) *History { h.choice = choice; return &h }
 
+// Others returns the history in which Find does not see the author's own branch.
+func (h History) Others() *History { h.others = true; return &h }
+
 // NoteRewind records that the author's VM was set to a moment at a time.
 func (h *History) NoteRewind(ctx context.Context, at history.Millis, m Moment) error {
 	return h.putJSON(ctx, runsDir+fmt.Sprintf(rewindForm, at, h.own.Branch), Rewind{m.Branch, m.Base.Run, m.Time})
@@ -92,18 +96,19 @@ func (h *History) sign(ctx context.Context, t *tree) error {
 
 // tree is what the listings say about the runs and the bases.
 type tree struct {
-	own     Author
-	runs    map[Run]note
-	rewinds []note     // the oldest first
-	periods []note     // likewise
-	bases   []BaseName // likewise
+	own       Author
+	runs      map[Run]note
+	rewinds   []note     // the oldest first
+	periods   []note     // likewise
+	takeovers []note     // likewise
+	bases     []BaseName // likewise
 }
 
 // note is an object in runsDir.
 type note struct {
 	name   string
 	branch Branch
-	time   history.Millis // of a rewind, or of a change of the periods
+	time   history.Millis // of a rewind, a takeover or a change of the periods
 	stored
 }
 
@@ -111,10 +116,18 @@ func (h *History) readTree(ctx context.Context) (*tree, error) { return h.readTr
 
 // readTreeSince leaves out the bases before a time. It lists the bases first, because a run is signed before its first one.
 func (h *History) readTreeSince(ctx context.Context, since history.Millis) (t *tree, err error) {
-	t = &tree{own: h.own, runs: map[Run]note{}}
-	if t.bases, err = h.basesSince(ctx, since); err != nil {
+	bases, err := h.basesSince(ctx, since)
+	if err != nil {
 		return nil, err
 	}
+	t, err = h.readNotes(ctx)
+	t.bases = bases
+	return t, err
+}
+
+// readNotes returns the tree without its bases.
+func (h *History) readNotes(ctx context.Context) (*tree, error) {
+	t := &tree{own: h.own, runs: map[Run]note{}}
 	return t, h.bucket.List(ctx, h.dir+runsDir, "", func(o Object) bool {
 		var run Run
 		n := note{name: runsDir + o.Name, stored: o.stored()}
@@ -122,6 +135,8 @@ func (h *History) readTreeSince(ctx context.Context, since history.Millis) (t *t
 			t.rewinds = append(t.rewinds, n)
 		} else if _, err := fmt.Sscanf(o.Name, periodsForm, &n.time, &n.branch); err == nil && o.Name == fmt.Sprintf(periodsForm, n.time, n.branch) {
 			t.periods = append(t.periods, n)
+		} else if _, err := fmt.Sscanf(o.Name, takeoverForm, &n.time, &n.branch); err == nil && o.Name == fmt.Sprintf(takeoverForm, n.time, n.branch) {
+			t.takeovers = append(t.takeovers, n)
 		} else if _, err := fmt.Sscanf(o.Name, runForm, &run, &n.branch); err == nil && o.Name == fmt.Sprintf(runForm, run, n.branch) {
 			if first, has := t.runs[run]; !has || n.uploaded < first.uploaded { // nobody can claim a run afterwards
 				t.runs[run] = n

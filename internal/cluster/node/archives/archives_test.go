@@ -148,9 +148,9 @@ func TestPresent(t *testing.T) {
 	s.refused(present(), "its last run")
 
 	s.Claims, s.Copies = map[string]registry.Claim{"db": {Node: "a"}}, map[string]map[string]registry.Copy{"db": {"a": {Alive: true}}}
-	for r, archived := range map[registry.Archived]bool{{Last: 1, Saved: now}: true, {Saved: now}: false, {Last: 1, Saved: minutesAgo(1)}: false, {Last: 1, Saved: now, Trouble: "down"}: false} {
+	for r, archived := range map[*registry.Archived]bool{{Last: 1, Saved: now}: true, {Saved: now}: false, {Last: 1, Saved: minutesAgo(1)}: false, {Last: 1, Saved: now, Trouble: "down"}: false} {
 		r.Archive, r.Run = s.record().ID, uint64(runOf(s.Snapshot, s.VMs[0], 2))
-		s.Alive = map[string]registry.Alive{"a": {Archived: map[string]registry.Archived{"db": r}}}
+		s.Alive = map[string]registry.Alive{"a": {Archived: map[string]registry.Archived{"db": *r}}}
 		if err := present(); archived != (err == nil) {
 			t.Errorf("%+v: %v", r, err)
 		}

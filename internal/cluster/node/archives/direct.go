@@ -112,7 +112,7 @@ func (d *Direct) ArchivedRecording(ctx context.Context, vm string, from client.M
 // replay calls use with a rewind.Job in a temporary directory.
 func (d *Direct) replay(ctx context.Context, vm string, at client.Moment, until time.Time, use func(*rewind.Job) error) error {
 	src := d.source(vm, at)
-	m, err := src.find(ctx, at.Time, until)
+	m, err := src.findMoment(ctx, at, until)
 	if err != nil {
 		return err
 	}

@@ -41,6 +41,7 @@ type Parts struct {
 	Verifier  *disks.Verifier
 	Creator   *vms.Creator
 	Relay     *relay.Relay
+	Secrets   SecretSetters
 }
 
 // Replayer runs the process of a rewind.Job, and knows this host's replicas.
@@ -62,6 +63,7 @@ func NewRewinder(p Parts) *Rewinder {
 	rw := &Rewinder{Parts: p, replays: make(chan struct{}, maxReplays), repairs: map[string]repairAttempt{}}
 	base := reading{rw: rw}
 	p.Tasks.Register(client.TaskRewind, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &rewinding{reading: base, Fill: p.Filler.NewFill()} }})
+	p.Tasks.Register(client.TaskGroupRewind, tasks.Kind{Role: client.Admin, Portable: true, Expires: true, New: func() tasks.Work { return &grouping{rw: rw} }})
 	p.Tasks.Register(client.TaskArchiveVerify, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &verifying{reading: base} }})
 	p.Tasks.Register(client.TaskArchiveFetch, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &extracting{reading: base} }})
 	p.Tasks.Register(client.TaskPutBack, tasks.Kind{Role: client.Operate, Portable: true, Expires: true, New: func() tasks.Work { return &puttingBack{rw: rw} }})
@@ -141,7 +143,7 @@ func (w *reading) find(ctx context.Context) error {
 	if err := w.open(ctx); err != nil || w.moment != nil {
 		return err
 	}
-	m, err := w.source.find(ctx, w.At.Time, w.Until)
+	m, err := w.source.findMoment(ctx, w.At, w.Until)
 	if err == nil {
 		w.moment = &m
 	}

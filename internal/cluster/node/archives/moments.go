@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/history"
 	"tandem/internal/host/rewind"
+	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
 )
 
@@ -63,9 +65,12 @@ func sourceOf(ctx context.Context, s *registry.Snapshot, vm string, in client.Mo
 
 var errUnopened = errors.New("can't be opened")
 
-// momentOf reads the archive, the branch and as_of of a query.
+// momentOf reads the archive, the branch, the entry and as_of of a query.
 func momentOf(query url.Values) (m client.Moment, err error) {
 	m = client.Moment{Archive: query.Get("archive"), Branch: query.Get("branch")}
+	if m.Entry, err = strconv.ParseUint(cmp.Or(query.Get("entry"), "0"), 10, 64); err != nil {
+		return m, api.Refuse("entry=%.40q: give the number from a plan, or leave it out", query.Get("entry"))
+	}
 	if query.Has("as_of") && m.AsOf.UnmarshalText([]byte(query.Get("as_of"))) != nil {
 		err = api.Refuse("as_of=%.40q: give a time such as 2026-12-17T14:02:07Z", query.Get("as_of"))
 	}
@@ -103,6 +108,26 @@ func (src source) find(ctx context.Context, t, until time.Time) (archive.Moment,
 		}
 		time.Sleep(500 * time.Millisecond)
 	}
+}
+
+// findMoment is find for a moment that may end with an entry.
+func (src source) findMoment(ctx context.Context, at client.Moment, until time.Time) (archive.Moment, error) {
+	if at.Entry == 0 {
+		return src.find(ctx, at.Time, until)
+	}
+	if at.Time.IsZero() || at.Branch == "" || !until.IsZero() {
+		return archive.Moment{}, api.Refuse("an entry needs the time and the branch of its plan, and no end: give the moment as the plan has it")
+	}
+	m, err := src.FindEntry(ctx, archive.MillisOf(at.Time), event.Seq(at.Entry))
+	if errors.As(err, new(*archive.GapError)) || err == nil && archive.ChainOf(m.Base.BaseName, m.Log).Last < m.Last {
+		return m, api.Failf(http.StatusNotFound, "the archive has no entry %d of %s at %s: ask for a new plan", at.Entry, src.vm, text(archive.MillisOf(at.Time)))
+	}
+	return m, explain(err)
+}
+
+// exactly names a moment so that any daemon finds the same one.
+func (src source) exactly(m archive.Moment, asOf time.Time) client.Moment {
+	return client.Moment{Archive: src.archive, Time: archive.TimeOf(m.Time), Branch: m.Base.Run.Text(), Entry: uint64(m.Last), AsOf: asOf}
 }
 
 // warnings says in which ways a moment may not be the one that was meant.

@@ -74,6 +74,49 @@ func checkPresent(ctx context.Context, s *registry.Snapshot, v registry.VM, now 
 	return nil
 }
 
+// AwaitPresent waits a while until the archive has a VM's present state. Of a VM that is off, it must have the last entry.
+func (rw *Rewinder) AwaitPresent(ctx context.Context, vm string) (none struct{}, _ error) {
+	began := time.Now()
+	err := local.RetryWhile(ctx, func(err error) bool { return !errors.As(err, new(client.Failure)) && time.Since(began) < presentTime }, func() error {
+		_, s, v, err := rw.Records.LoadVM(ctx, vm)
+		if err != nil {
+			return err
+		}
+		if v.Spec.Archive().Name == "" {
+			return api.Refuse("%s has no archive: give it one with tandem set %[1]s --archive NAME", vm)
+		}
+		if s = unsealed(rw.Records, s); observe.HasEnded(s, v, "", "") {
+			return checkLastEntry(ctx, s, v)
+		}
+		return checkPresent(ctx, s, v, time.Now())
+	})
+	if err == nil || errors.As(err, new(client.Failure)) {
+		return none, err
+	}
+	return none, api.Failf(http.StatusConflict, "the archive does not have the present state of %s yet (%v): see tandem info %[1]s, and try again", vm, err)
+}
+
+// checkLastEntry returns an error unless the archive has all that a VM has done before it was switched off.
+func checkLastEntry(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
+	claim := s.Claims[v.Name]
+	last := s.Copies[v.Name][claim.Node]
+	if last.Token != claim.Owner || last.LastEntry == 0 {
+		return api.Failf(http.StatusConflict, "%s has not been switched off in order since its disks last changed, so its archive may lack something: start it, and try again", v.Name)
+	}
+	src, err := sourceOf(ctx, s, v.Name, client.Moment{Branch: authorOf(s, v).Run.Text()})
+	if err != nil {
+		return err
+	}
+	m, err := src.Find(ctx, archive.Forever, archive.Forever)
+	switch {
+	case errors.As(err, new(*archive.GapError)) || err == nil && m.Cut:
+		return api.Failf(http.StatusConflict, "the archive lacks the end of the last run of %s: start it, and try again", v.Name)
+	case err == nil && uint64(archive.ChainOf(m.Base.BaseName, m.Log).Last) < last.LastEntry:
+		return errors.New("its last seconds are still being uploaded")
+	}
+	return err
+}
+
 // checkLastRun is checkPresent for a VM that is off.
 func checkLastRun(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
 	src, err := sourceOf(ctx, s, v.Name, client.Moment{})

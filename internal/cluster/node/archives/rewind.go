@@ -44,15 +44,22 @@ type rewinding struct {
 	Fill       *disks.Fill          `json:"fill"`
 	Patch      *patching            `json:"patch,omitempty"` // if it is set, the snapshot has no disks
 
-	host string // the host that is to do the work; empty for this host
+	TakesBack bool `json:"takes_back,omitempty"` // the moment is another site's, which has its own addresses for the VM's disks
+	InGroup   bool `json:"in_group,omitempty"`   // its parent task decides when the VM is stopped and started (group.go)
+
+	host    string   // the host that is to do the work; empty for this host
+	leftOut []string // the warning about its partners
 }
 
 // Rewind begins to make a VM as it was at a moment.
 func (rw *Rewinder) Rewind(ctx context.Context, vm string, q client.RewindRequest) (client.ArchiveJob, error) {
-	c, s, err := rw.Records.Load(ctx)
-	w := &rewinding{reading: reading{rw: rw, Of: vm, At: q.Moment}, Request: q, Fill: rw.Filler.NewFill()}
+	_, s, err := rw.Records.Load(ctx)
+	w := rw.newRewinding(vm, q)
 	if err == nil {
 		err = checkRewind(s, vm, q)
+	}
+	if err == nil {
+		err = w.checkAlone(ctx, s)
 	}
 	if err == nil {
 		err = w.plan(ctx, s)
@@ -60,17 +67,28 @@ func (rw *Rewinder) Rewind(ctx context.Context, vm string, q client.RewindReques
 	if err != nil {
 		return client.ArchiveJob{}, err
 	}
+	t, err := w.begin(ctx, s, "")
+	return jobOf(t), err
+}
+
+func (rw *Rewinder) newRewinding(vm string, q client.RewindRequest) *rewinding {
+	return &rewinding{reading: reading{rw: rw, Of: vm, At: q.Moment}, Request: q, Fill: rw.Filler.NewFill()}
+}
+
+// begin starts the task of a rewind that has been planned.
+func (w *rewinding) begin(ctx context.Context, s *registry.Snapshot, parent string) (client.Task, error) {
 	made, when := w.Result.VM, text(w.moment.Time)
 	v, _ := s.VM(made)
-	what := fmt.Sprintf("rewind %s to %s", vm, when)
-	if q.As != "" {
-		what += " as " + q.As
+	what := fmt.Sprintf("rewind %s to %s", w.Of, when)
+	if w.Request.As != "" {
+		what += " as " + made
 	}
-	t, err := rw.Tasks.Begin(ctx, tasks.Request{Kind: client.TaskRewind, VM: made, Of: vm, Made: v.Made, Text: what, Locks: registry.Locks{Changes: made}, Work: w, Accept: w.accept})
-	if err == nil {
-		rw.Records.RecordRequest(ctx, c, vm, 0, "rewind to %s as %s", when, made)
+	t, err := w.rw.Tasks.Begin(ctx, tasks.Request{Kind: client.TaskRewind, VM: made, Of: w.Of, Made: v.Made, Text: what, Locks: registry.Locks{Changes: made},
+		Parent: parent, Work: w, Accept: w.accept})
+	if c, lost := w.rw.Records.Connected(); err == nil && lost == nil {
+		w.rw.Records.RecordRequest(ctx, c, w.Of, 0, "rewind to %s as %s", when, made)
 	}
-	return jobOf(t), err
+	return t, err
 }
 
 func checkRewind(s *registry.Snapshot, vm string, q client.RewindRequest) error {
@@ -78,14 +96,14 @@ func checkRewind(s *registry.Snapshot, vm string, q client.RewindRequest) error 
 	switch {
 	case q.As != "" && q.OtherDisks != "":
 		return api.Refuse("--other-disks is only for rewinding the VM itself: leave it out, or --as")
+	case q.As == vm && observe.HasOnlyDefinition(s, v):
+		return nil
 	case q.As != "":
 		return observe.CheckFree(s, q.As)
 	case !exists:
 		return api.Failf(http.StatusNotFound, "there is no VM %.80s: to bring back one that was deleted, add --as %.80s", vm, vm)
 	case len(q.Disks) > 0 || len(q.Networks) > 0 || q.FT != nil:
 		return api.Refuse("--disk, --network and --ft are for a new VM: add --as NAME, or leave them out")
-	case !q.Yes && !v.Spec.DeletionProtection:
-		return api.Failf(http.StatusConflict, "this would stop %s and take back everything that it has done since then: add --yes, or use --as NAME for a second VM", vm)
 	}
 	return cmp.Or(disks.CheckOtherDisks(q.OtherDisks), disks.CheckRestorable(s, v))
 }
@@ -95,7 +113,7 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 	if err := w.find(ctx); err != nil {
 		return err
 	}
-	w.At.Archive, w.At.Branch, w.At.Time = w.source.archive, w.moment.Base.Run.Text(), archive.TimeOf(w.moment.Time) // A restarted daemon must find the same moment.
+	w.At = w.source.exactly(*w.moment, w.At.AsOf)
 	q, vm, d := &w.Request, w.Of, &w.Definition
 	if err := json.Unmarshal(w.moment.Base.Definition, d); err != nil {
 		return api.Failf(http.StatusBadGateway, "the archive has an invalid definition of %s: choose another moment", vm)
@@ -112,6 +130,9 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 		d.FT, d.Snapshots, d.Verifying, archiveName = false, nil, nil, ""
 	}
 	d.Spec = d.Spec.Edit(func(s *client.Spec) { s.Archive = archiveName })
+	if v, _ := s.VM(vm); w.TakesBack {
+		useOwnDisks(&d.Spec, v)
+	}
 	sizes := map[int]uint64{}
 	for slot := range d.Spec.Disks {
 		if size := w.moment.Base.DiskSize(slot); size > 0 {
@@ -120,9 +141,8 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 	}
 	w.Header, w.Result = snapshot.HeaderOf(sizes), client.ArchiveJob{VM: cmp.Or(q.As, vm), Time: archive.TimeOf(w.moment.Time)}
 	w.Fill.Job.Empty = q.As != ""
-	w.host = w.patchHost(s)
-	if w.host != "" {
-		w.Patch = &patching{}
+	if host := w.patchHost(s); host != "" {
+		w.host, w.Patch = host, &patching{}
 	}
 	return w.rw.Creator.CheckRebuild(ctx, s, w.rebuild())
 }
@@ -141,12 +161,14 @@ func (w *rewinding) rebuild() vms.Rebuild {
 	q, h := w.Request, w.Header
 	h.VM = w.Of
 	h.Definition, _ = json.Marshal(w.Definition.Definition) // it was decoded from JSON
-	return vms.Rebuild{Header: h, Create: q.As != "", Request: client.ImportRequest{Name: w.Result.VM, Disks: q.Disks, Networks: q.Networks, FT: q.FT, Start: q.Start}}
+	return vms.Rebuild{Header: h, Create: q.As != "", Host: w.host, Request: client.ImportRequest{Name: w.Result.VM, Disks: q.Disks, Networks: q.Networks, FT: q.FT, Start: q.Start}}
 }
 
 func (w *rewinding) accept(ctx context.Context, r *tasks.Run) error {
 	r.SetResult(w.Result)
-	r.Warnings(w.source.warnings(*w.moment))
+	if !w.InGroup { // its plan has the warnings
+		r.Warnings(append(w.source.warnings(*w.moment), w.leftOut...))
+	}
 	need, err := w.space(ctx)
 	if err != nil {
 		return explain(err)
@@ -190,7 +212,7 @@ func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
 
 func (w *rewinding) Phases() []tasks.Phase {
 	list := slices.Concat([]tasks.Phase{readPhase(w.makeSnapshot), {Name: "prepare", Doing: "preparing the disks", Do: w.prepare}},
-		w.Fill.Phases(), []tasks.Phase{{Name: "start", Doing: "starting the VM", Do: w.start}})
+		w.fillPhases(), []tasks.Phase{{Name: phaseStart, Doing: "starting the VM", Do: w.start}})
 	for i, phase := range list {
 		list[i].Do = func(ctx context.Context, r *tasks.Run) error {
 			if w.Patch != nil { // After a restart, the patch was decoded from the task's record and lacks these fields.
@@ -201,6 +223,23 @@ func (w *rewinding) Phases() []tasks.Phase {
 		}
 	}
 	return list
+}
+
+// fillPhases adds to those of the Fill. A VM of a group is stopped only when all are ready, and a takeover is noted before the VM can start.
+func (w *rewinding) fillPhases() []tasks.Phase {
+	phases := w.Fill.Phases()
+	last := phases[len(phases)-1].Do
+	phases[len(phases)-1].Do = func(ctx context.Context, r *tasks.Run) error {
+		if err := w.noteTakeover(ctx, r); err != nil {
+			return err
+		}
+		return last(ctx, r)
+	}
+	if w.InGroup && w.Request.As == "" {
+		first := slices.IndexFunc(phases, func(p tasks.Phase) bool { return p.Commits })
+		return slices.Insert(phases, first, tasks.Phase{Name: phaseAgree, Doing: "waiting until all VMs are ready", Do: awaitCommit})
+	}
+	return phases
 }
 
 // makeSnapshot records the snapshot's name before it stores it, so that a later daemon finds it.
@@ -217,7 +256,7 @@ func (w *rewinding) makeSnapshot(ctx context.Context, r *tasks.Run) error {
 		if err != nil {
 			return explain(err)
 		}
-		if w.Request.As == w.Of && (!result.Off || !w.Request.Time.IsZero()) {
+		if (w.Request.As == w.Of || w.TakesBack) && (!result.Off || !w.Request.Time.IsZero()) {
 			w.checkOriginal(ctx, r)
 		}
 		w.Result.Checks, w.Result.Resumes, w.Result.Started = result.Checks, !w.Request.Boot && !result.Off, w.Request.Start
@@ -290,6 +329,7 @@ func (w *rewinding) prepare(ctx context.Context, r *tasks.Run) (err error) {
 	if err != nil {
 		return err
 	}
+	w.Fill.Job.Start = w.Fill.Job.Start && !w.InGroup
 	return w.Fill.Prepare(ctx, r, host)
 }
 
@@ -312,9 +352,12 @@ func (w *rewinding) create(ctx context.Context, r *tasks.Run) error {
 // startTime is how long a rewound VM may take to start.
 const startTime = 2 * time.Minute
 
+// groupStartTime replaces it in a group, whose VMs wait for their start order.
+const groupStartTime = 15 * time.Minute
+
 // start waits until the VM runs, if it was to be started, and then deletes the snapshot.
 func (w *rewinding) start(ctx context.Context, r *tasks.Run) error {
-	vm, began := w.Result.VM, time.Now()
+	vm := w.Result.VM
 	w.Result.Progress = client.Progress{Done: w.Fill.View.Size, Total: w.Fill.View.Size}
 	r.SetResult(w.Result)
 	if w.Request.As != "" {
@@ -322,8 +365,13 @@ func (w *rewinding) start(ctx context.Context, r *tasks.Run) error {
 			r.Warn("the VM's schedules were not restored: %v", err)
 		}
 	}
+	deadline := time.Now().Add(startTime)
 	err := r.Follow(ctx, func(s *registry.Snapshot) (bool, error) {
-		if time.Since(began) > startTime {
+		if group, runs := s.Task(r.Task().Parent); runs && group.State == client.TaskRunning && group.Step != phaseFinish {
+			deadline = time.Now().Add(groupStartTime)
+			return false, nil
+		}
+		if time.Now().After(deadline) {
 			return false, api.Refuse("%s is rewound, but has not started yet: see tandem info %s", vm, vm)
 		}
 		v, _ := s.VM(vm)
@@ -332,7 +380,7 @@ func (w *rewinding) start(ctx context.Context, r *tasks.Run) error {
 		shutDownAgain := primary == cluster.PoweredOff && s.Claims[vm].Epoch > w.Fill.View.Epoch
 		stopped := !v.Power || shutDownAgain
 		running := primary == cluster.Running && resumes == ""
-		return !w.Fill.Job.Start || stopped || running, nil
+		return !w.Fill.Job.Start && !w.InGroup || stopped || running, nil
 	})
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -115,6 +116,9 @@ func (s *session) report() registry.Archived {
 	if p.Saved != 0 {
 		r.Saved, r.Base = archive.TimeOf(p.Saved), archive.TimeOf(p.Base)
 	}
+	for _, host := range p.Hosts {
+		r.Hosts = append(r.Hosts, uint32(host))
+	}
 	if p.Rival != 0 {
 		r.Rival = archive.TimeOf(p.Rival)
 	}
@@ -192,6 +196,29 @@ func (s *session) Data(ctx context.Context, slot event.DeviceID, each func(start
 		address = s.local.DiskDir(s.vm).Resolve(v.Spec.Disks[slot].Address())
 	}
 	return snapshot.DataAt(ctx, address, each)
+}
+
+// Owners implements ship.VM. A VM without an archive reports no addresses, so the records stand in for its log.
+func (s *session) Owners() map[history.Host][]string {
+	now, owners := s.records.Newest(), map[history.Host][]string{}
+	for vm, copies := range now.Copies {
+		host := now.Claims[vm].Node
+		v, _ := now.VM(vm)
+		if vm == s.vm || !copies[host].Alive {
+			continue
+		}
+		for _, h := range now.Alive[host].Archived[vm].Hosts {
+			owners[history.Host(h)] = append(owners[history.Host(h)], vm)
+		}
+		card, _ := v.Spec.Route()
+		seen, _ := netip.ParseAddr(copies[host].Guest) // it may be unknown
+		for _, ip := range append(slices.Clip(card.Addresses), seen) {
+			if ip.IsValid() {
+				owners[history.HostOf(ip)] = append(owners[history.HostOf(ip)], vm)
+			}
+		}
+	}
+	return owners
 }
 
 // Notice implements ship.VM.

@@ -140,6 +140,11 @@ func (rn *Runner) await(ctx context.Context, id string) (t client.Task, err erro
 func (rn *Runner) Cancel(ctx context.Context, id string) (client.Task, error) {
 	for {
 		c, t, err := rn.read(ctx, id)
+		if t.Parent != "" && !t.Over() {
+			if _, parent, _ := rn.read(ctx, t.Parent); parent.State == client.TaskRunning { // otherwise it is being undone, or gone
+				return rn.Cancel(ctx, parent.ID)
+			}
+		}
 		err = cmp.Or(err, api.Need(ctx, t.Role))
 		switch {
 		case err != nil, t.State == client.TaskUndoing, t.State == client.TaskCancelled:

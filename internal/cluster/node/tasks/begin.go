@@ -34,6 +34,7 @@ type Request struct {
 	Made   time.Time // the VM's creation time, if the task is to be cancelled when that VM is deleted
 	Text   string
 	Locks  registry.Locks
+	Parent string // the task of which this one is a part; this one is cancelled if that ends before either has committed
 	Work   Work
 	Role   client.Role // the role that the request has needed, if that is higher than Kind.Role
 	// Accept runs after the task is recorded and before its first phase. It reserves what the task needs, and does whatever must be
@@ -51,7 +52,7 @@ func (rn *Runner) Begin(ctx context.Context, q Request) (client.Task, error) {
 	defer cancel()
 	now := time.Now().UTC()
 	t := registry.Task{Made: q.Made, Locks: q.Locks, Updated: now, Task: client.Task{ID: id, Kind: q.Kind, VM: q.VM, Of: q.Of, Text: clip(q.Text),
-		Host: rn.records.Self(), By: rn.who(ctx), Role: max(q.Role, rn.kinds[q.Kind].Role), Began: now, State: client.TaskRunning}}
+		Parent: q.Parent, Host: rn.records.Self(), By: rn.who(ctx), Role: max(q.Role, rn.kinds[q.Kind].Role), Began: now, State: client.TaskRunning}}
 	r := &Run{ID: id, runner: rn, work: q.Work, task: t}
 	if _, taken := rn.runs.LoadOrStore(id, r); taken {
 		return client.Task{}, idTaken(id)

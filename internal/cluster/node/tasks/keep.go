@@ -27,7 +27,7 @@ func (rn *Runner) Keep(ctx context.Context, s *registry.Snapshot, now time.Time)
 	for _, t := range s.Tasks {
 		_, known := rn.kinds[t.Kind]
 		if r, runs := rn.runs.Load(t.ID); runs {
-			r.(*Run).interrupt(cmp.Or(cancellation(t), deletion(s, t)))
+			r.(*Run).interrupt(cmp.Or(cancellation(t), deletion(s, t), Abandonment(s, t)))
 		} else if next, ours := rn.takeUp(s, t, now); ours && known {
 			r := &Run{ID: t.ID, runner: rn, task: next, work: rn.kinds[t.Kind].New()}
 			rn.runs.Store(t.ID, r)
@@ -43,11 +43,21 @@ func deletion(s *registry.Snapshot, t registry.Task) error {
 	return nil
 }
 
+// Abandonment returns why a part of another task is no longer wanted, or nil.
+func Abandonment(s *registry.Snapshot, t registry.Task) error {
+	if parent, _ := s.Task(t.Parent); t.Parent != "" && !t.Committed && parent.State != client.TaskRunning {
+		return Cancelled("the task " + t.Parent + ", of which it is a part, was given up")
+	}
+	return nil
+}
+
 // takeUp decides whether this host resumes a task that it is not running, and returns the record with which the task continues.
 func (rn *Runner) takeUp(s *registry.Snapshot, t registry.Task, now time.Time) (_ registry.Task, ours bool) {
 	self, portable := rn.records.Self(), rn.kinds[t.Kind].Portable
 	h, member := s.Node(t.Host)
-	late, why := now.Sub(t.Updated) > awayTime, cmp.Or(cancellation(t), deletion(s, t))
+	late, why := now.Sub(t.Updated) > awayTime, cmp.Or(cancellation(t), deletion(s, t), Abandonment(s, t))
+	parent, _ := s.Task(t.Parent)
+	t.Committed = t.Committed || parent.Committed // the other parts go on, so this one must too
 	gone := !member || h.Dead != ""
 	canExpire := !t.Committed && (!portable || rn.kinds[t.Kind].Expires)
 	expired := canExpire && (late || t.Restarts >= MaxRestarts)

@@ -132,7 +132,7 @@ func (cr *Creator) Restore(ctx context.Context, q client.RestoreRequest) (any, e
 		return nil, err
 	}
 	v := registry.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached,
-		DiskChanges: old.DiskChanges, FormerSnapshots: old.FormerSnapshots, Variables: q.Variables}
+		DiskChanges: old.DiskChanges, FormerSnapshots: old.FormerSnapshots, Succession: old.Succession, Variables: q.Variables}
 	start, replicated := v.Power, len(v.Spec.ReplicatedDisks()) > 0
 	v.Power = start && !replicated // A VM with replicated disks stays off until its newest copy has been chosen.
 	if err := cr.register(ctx, c, s, v); err != nil {
@@ -154,6 +154,10 @@ func (cr *Creator) restoreReplicated(ctx context.Context, s *registry.Snapshot, 
 			if _, err := cr.records.Change(ctx, v.Name, setPower); err != nil {
 				return v, err
 			}
+		}
+		if name := v.Spec.Archive().Name; name != "" && !slices.ContainsFunc(v.Spec.ReplicatedDisks(), func(d string) bool { return len(observe.HoldersOf(s, d)) > 0 }) {
+			return v, api.Refuse("the definition is restored, but no host has its disks. If the old servers are lost, its data comes back with 'tandem archive restore %s --all --start'; "+
+				"otherwise join them, run 'tandem delete %s' and restore again", name, v.Name)
 		}
 		return v, api.Refuse("the definition is restored, but the VM stays off: %w. Choose a copy from 'tandem disk list' with "+
 			"'tandem start %s --from-stale HOST', or restore a snapshot", err, v.Name)

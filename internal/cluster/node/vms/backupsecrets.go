@@ -23,13 +23,29 @@ func (cr *Creator) backUpSecrets(ctx context.Context, c *etcd.Client, s *registr
 	if err != nil {
 		return err
 	}
-	var unreadable error
+	all, unreadable := cr.Secrets(s, ledger.AllTargets(), registry.ParseVMs(b.VMs))
+	if b.SecretItems = all.Items(); key == "" {
+		return nil
+	}
+	if unreadable != nil {
+		return api.Fail(http.StatusConflict, unreadable)
+	}
+	text, _ := json.Marshal(all) // it has nothing that could fail
+	if b.Secrets, err = key.Seal(string(text)); err != nil {
+		return api.Refuse("seal_to: %w; give an X25519 public key in Base64 for URLs, without padding", err)
+	}
+	return nil
+}
+
+// Secrets returns all that has a secret in a cluster and in some of its VMs. After an error, some of the secrets are missing from that.
+func (cr *Creator) Secrets(s *registry.Snapshot, targets []client.NotifyTarget, vms []registry.VM) (_ client.BackupSecrets, unreadable error) {
+	var err error
 	open := func(sealed string) string {
 		secret, err := cr.records.OpenSecret(sealed)
 		unreadable = cmp.Or(unreadable, err)
 		return secret
 	}
-	all := client.BackupSecrets{Targets: ledger.AllTargets(), FenceDevices: map[string]client.FenceDevice{}, AddressAgents: map[string][]client.AddressAgent{}}
+	all := client.BackupSecrets{Targets: targets, FenceDevices: map[string]client.FenceDevice{}, AddressAgents: map[string][]client.AddressAgent{}}
 	for _, h := range s.Nodes {
 		if d, exists := s.FenceDevices[h.Name]; exists {
 			all.FenceDevices[h.Name], err = d.Open(cr.records.OpenSecret)
@@ -42,7 +58,7 @@ func (cr *Creator) backUpSecrets(ctx context.Context, c *etcd.Client, s *registr
 			Key: open(a.Key), AccessKey: open(a.AccessKey), SecretKey: open(a.SecretKey),
 			ArchiveSettings: client.ArchiveSettings{Proxy: new(open(a.Proxy)), UploadRate: &a.UploadRate, DownloadRate: &a.DownloadRate, Interval: &a.Interval}})
 	}
-	for _, v := range registry.ParseVMs(b.VMs) {
+	for _, v := range vms {
 		card, _ := v.Spec.Route()
 		for _, address := range card.Addresses {
 			if a := s.AgentOf(v, address); a.ID != "" {
@@ -54,16 +70,5 @@ func (cr *Creator) backUpSecrets(ctx context.Context, c *etcd.Client, s *registr
 			all.Checks = append(all.Checks, client.VMSecret{VM: v.Name, SecretRequest: client.SecretRequest{Name: name, Value: open(s.SecretsOf(v)[name].Value)}})
 		}
 	}
-	b.SecretItems = all.Items()
-	if key == "" {
-		return nil
-	}
-	if unreadable != nil {
-		return api.Fail(http.StatusConflict, unreadable)
-	}
-	text, _ := json.Marshal(all) // it has nothing that could fail
-	if b.Secrets, err = key.Seal(string(text)); err != nil {
-		return api.Refuse("seal_to: %w; give an X25519 public key in Base64 for URLs, without padding", err)
-	}
-	return nil
+	return all, unreadable
 }

@@ -191,14 +191,20 @@ func (cr *Creator) EnterImported(ctx context.Context, v registry.VM, f disks.Job
 	if err == nil && !now.Is(v) {
 		return api.Fail(http.StatusConflict, s.Free(v.Name))
 	}
-	if !client.Missing(err) {
+	replaces := err == nil && observe.HasOnlyDefinition(s, now) && now.Revision < v.Revision
+	if !replaces && !client.Missing(err) {
 		return err
 	}
 	made, err := stores.MakeAll(ctx, v.Spec, f.Slots)
 	if err != nil {
 		return err
 	}
-	if err := cr.enter(ctx, c, s, v, "created from the imported snapshot "+f.Snapshot, nil); err != nil {
+	if !replaces {
+		err = cr.enter(ctx, c, s, v, "created from the imported snapshot "+f.Snapshot, nil)
+	} else if err = stores.Acquire(ctx, s, v.Name, v.Spec.Disks...); err == nil {
+		err = c.SaveVM(ctx, s, v)
+	}
+	if err != nil {
 		made.DropUnused(ctx, cr.records.Newest(), v)
 		return err
 	}

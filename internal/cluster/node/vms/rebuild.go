@@ -3,8 +3,10 @@
 package vms
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -24,7 +26,8 @@ import (
 type Rebuild struct {
 	Request client.ImportRequest
 	Header  snapshot.Header
-	Create  bool // create the VM; otherwise the snapshot is only stored
+	Create  bool   // create the VM; otherwise the snapshot is only stored
+	Host    string // on which that is done; empty for this host
 }
 
 // CheckRebuild makes the checks of the later steps early, before the snapshot exists. It also refuses a new VM that could not start.
@@ -33,7 +36,7 @@ func (cr *Creator) CheckRebuild(ctx context.Context, s *registry.Snapshot, r Reb
 	if err != nil || plan == nil || !plan.start {
 		return err
 	}
-	need, self := plan.vm.Spec.Memory+cluster.DefaultPolicy().Overhead, cr.records.Self()
+	need, self := plan.vm.Spec.Memory+cluster.DefaultPolicy().Overhead, cmp.Or(r.Host, cr.records.Self())
 	if _, heard := s.Alive[self]; heard && observe.RoomOn(s, self) < need {
 		return api.Failf(http.StatusConflict, "%s needs %d MiB of memory, and the VMs on %s leave %d MiB: ask another host, offer more with tandem node --memory, or add --start=false", plan.vm.Name, need>>20, self, observe.RoomOn(s, self)>>20)
 	}
@@ -49,13 +52,21 @@ func (cr *Creator) planRebuild(ctx context.Context, r Rebuild, done *client.Impo
 		return d, nil, err
 	}
 	_, s, err := cr.records.Load(ctx)
-	if err == nil {
-		err = observe.CheckFree(s, done.VM)
-	}
 	if err != nil {
 		return nil, nil, err
 	}
+	old, _ := s.VM(done.VM)
+	replaces := done.VM == r.Header.VM && observe.HasOnlyDefinition(s, old)
+	if replaces {
+		s.VMs = slices.DeleteFunc(slices.Clone(s.VMs), old.Is)
+	}
+	if err := observe.CheckFree(s, done.VM); err != nil {
+		return nil, nil, err
+	}
 	plan, err := cr.planImport(ctx, s, r.Request, done, d, r.Header)
+	if err == nil && replaces { // It stays the same VM, so it keeps the secrets and the agents that were recovered with it.
+		plan.vm.Made, plan.vm.Revision, plan.vm.Succession = old.Made, old.Revision+1, old.Succession
+	}
 	return d, plan, err
 }
 

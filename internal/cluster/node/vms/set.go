@@ -69,6 +69,9 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *regis
 	if err := ed.cache.CheckCommandLine(v.Spec, was); err != nil {
 		return err
 	}
+	if v.Spec.Archive().Name != was.Archive().Name {
+		v.Succession.Replaced = nil // the next start looks into the new archive
+	}
 	specs.AssignPrivate(s, v)
 	if !slices.Equal(v.Spec.Networks(), was.Networks()) || v.Spec.CDROM != was.CDROM || v.Spec.SecondCDROM != was.SecondCDROM {
 		v.Spec.DropDrives()
@@ -161,10 +164,10 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (r
 	v.Revision++
 	v.Told = time.Now().Unix()
 	was, asked := v.Spec, []client.Event{}
-	var unflushed []string
+	var lost []string
 	if q.Power != nil {
 		if !*q.Power {
-			unflushed = observe.LossOfPowerCut(s, v)
+			lost = observe.LossOfPowerCut(s, v)
 		}
 		if *q.Power && !observe.IsThere(observe.InstanceOf(s, v).Primary) && s.Provisioning(v) == nil {
 			if _, err := ed.records.DiskHost(s, v); err != nil {
@@ -178,6 +181,10 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (r
 			if err := stores.CheckStartable(ctx, s, v); err != nil {
 				return registry.VM{}, err
 			}
+		}
+		if r := v.Succession.Replaced; *q.Power && r != nil {
+			lost = append(lost, fmt.Sprintf("%s %v, so this one would serve outdated data ('tandem archive restore %s %[1]s --start' takes that work back instead)", v.Name, r, v.Spec.Archive().Name))
+			v.Succession.Settled, v.Succession.Replaced = r.Time, nil
 		}
 		v.Power = *q.Power
 		cause := records.CausePowerOff
@@ -197,7 +204,7 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (r
 	if resized || len(q.Settings) > 0 {
 		err := ed.changeSpec(ctx, s, &v, q)
 		if why, asks := client.Unconfirmed(err); asks { // The same yes would accept the other losses.
-			err = client.AskForConfirmation("%s", strings.Join(slices.Concat([]string{why}, unflushed, lossOfHistory(v, was, time.Now())), "; "))
+			err = client.AskForConfirmation("%s", strings.Join(slices.Concat([]string{why}, lost, lossOfHistory(v, was, time.Now())), "; "))
 		}
 		if err != nil {
 			return registry.VM{}, err
@@ -206,7 +213,7 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (r
 	if q.Force {
 		ctx = api.Confirm(ctx)
 	}
-	if err := api.Gate(ctx, append(unflushed, lossOfHistory(v, was, time.Now())...)...); err != nil {
+	if err := api.Gate(ctx, append(lost, lossOfHistory(v, was, time.Now())...)...); err != nil {
 		return registry.VM{}, err
 	}
 	for _, e := range asked {
