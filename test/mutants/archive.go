@@ -16,6 +16,10 @@ var ofArchives = []mutant{
 		`c.Gap = s.After > c.Last;`, `c.Gap = false;`, "./internal/services/archive", "TestTimelineShowsGaps|TestDamage", ""},
 	{"archive: a base may state any size of a block", "internal/services/archive/base.go",
 		`img.BlockSize != blockSizeOf(name) || `, ``, "./internal/services/archive", "FuzzSealedObjects", ""},
+	{"archive: VMs stay at the times of their own clocks", "internal/core/history/cut.go",
+		`if at >= 0 {`, `if at < -1 {`, "./internal/services/archive", "TestAlignFindsOneMoment", ""},
+	{"archive: a packet from beyond the end of a log is kept", "internal/core/history/cut.go",
+		`owner != trace && s.traces[owner].Until < p.time+reach`, `owner < 0 && reach > 0`, "./internal/services/archive", "TestAlignFindsOneMoment", ""},
 	{"archive: a short node is read", "internal/services/archive/image.go",
 		`if len(b) != fanout*refSize {`, `if false {`, "./internal/services/archive", "FuzzNodes", ""},
 }

@@ -1293,6 +1293,48 @@ paths:
       tags:
         - vms
       x-role: view
+  /v1/rewinds:
+    post:
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/GroupRequest'
+        required: true
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GroupPlan'
+          description: The result
+        default:
+          $ref: '#/components/responses/Problem'
+      summary: Begin to make several VMs as they were at one moment
+      tags:
+        - cluster
+      x-role: admin
+  /v1/rewinds/plan:
+    post:
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/GroupRequest'
+        required: true
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GroupPlan'
+          description: The result
+        default:
+          $ref: '#/components/responses/Problem'
+      summary: Say what a rewind or a restore of several VMs would do
+      tags:
+        - cluster
+      x-role: admin
   /v1/session:
     delete:
       description: The token stays valid; DELETE /v1/tokens/{id} revokes it.
@@ -2020,6 +2062,23 @@ paths:
       tags:
         - archives
       x-role: admin
+  /v1/vms/{name}/archive/present:
+    get:
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          $ref: '#/components/responses/Done'
+        default:
+          $ref: '#/components/responses/Problem'
+      summary: Wait until the archive has a VM's present state
+      tags:
+        - archives
+      x-role: view
   /v1/vms/{name}/archive/put-back:
     post:
       description: The answer comes when the task has ended, and has an `error` if

@@ -449,6 +449,39 @@
         "no_console": {"type":"boolean","description":"NoConsole is of a Token."}
         "vms": {"items":{"type":"string"},"type":"array","description":"limits the token to the VMs whose names match a pattern, in which * stands for any characters"}
         "images": {"items":{"type":"string"},"type":"array","description":"patterns of the images from which a limited token may create VMs, besides those that match vms"}
+    GroupMember:
+      type: object
+      description: "GroupMember names a VM of a GroupRequest."
+      required: ["name"]
+      properties:
+        "name": {"type":"string"}
+        "branch": {"type":"string"}
+        "networks": {"items":{"type":"string"},"type":"array","description":"of a VM that is created, instead of those that it had"}
+    GroupPlan:
+      type: object
+      description: "GroupPlan says what a GroupRequest does."
+      required: ["vms"]
+      properties:
+        "task": {"type":"string","description":"that does it; in a plan, only if an earlier request is still being carried out"}
+        "vms": {"items":{"$ref":"#/components/schemas/PlannedVM"},"type":"array","description":"in their start order"}
+        "secrets": {"items":{"type":"object"},"type":"array","description":"that come back too"}
+        "warnings": {"items":{"type":"string"},"type":"array"}
+        "conflicts": {"items":{"type":"string"},"type":"array","description":"the ways in which VMs would disagree; these need a yes"}
+    GroupRequest:
+      type: object
+      description: "GroupRequest makes several VMs as they were at one moment, at which none has received a packet that another has not yet sent."
+      properties:
+        "archive": {"type":"string","description":"the default is that of each VM, or else the only one"}
+        "time": {"type":"string","format":"date-time","description":"the default is the latest"}
+        "as_of": {"type":"string","format":"date-time","description":"read the bucket as it was then"}
+        "vms": {"items":{"$ref":"#/components/schemas/GroupMember"},"type":"array"}
+        "restore": {"type":"boolean","description":"Restore creates the VMs that the cluster lacks, and takes back the work of those that another site has replaced. Without it, the VMs are rewound in place."}
+        "all": {"type":"boolean","description":"All restores every VM of the archive that was not deleted, and the targets of notifications. VMs then only gives settings."}
+        "yes": {"type":"boolean","description":"to rewind in place, to accept the conflicts, or to start VMs whose originals still write to the archive"}
+        "boot": {"type":"boolean"}
+        "start": {"type":"boolean"}
+        "discard_present": {"type":"boolean","description":"as in RewindRequest"}
+        "rewrite_disks": {"type":"boolean","description":"as in RewindRequest"}
     GuestFile:
       type: object
       description: "GuestFile is a file of any type on a guest's disks."
@@ -661,6 +694,7 @@
         "archive": {"type":"string","description":"the default is the VM's archive, or else the only one"}
         "time": {"type":"string","format":"date-time","description":"the default is the latest"}
         "branch": {"type":"string","description":"needed where several branches have the time"}
+        "entry": {"type":"integer","format":"int64","description":"of the log, with which the moment ends; as in a GroupPlan, with its time and branch"}
         "as_of": {"type":"string","format":"date-time","description":"read the bucket as it was then"}
     Move:
       type: object
@@ -830,6 +864,21 @@
         "disk_size": {"type":"integer","format":"int64","description":"bytes"}
         "disk_used": {"type":"integer","format":"int64","description":"bytes that are not holes"}
         "more_disks": {"items":{"type":"integer","format":"int64"},"type":"array","maxItems":21,"minItems":21,"description":"The sizes of the image's further disks in bytes, or 0. DiskUsed includes them. An array keeps Pins comparable."}
+    PlannedVM:
+      type: object
+      description: "PlannedVM is what a GroupPlan does with one VM."
+      required: ["name","action"]
+      properties:
+        "name": {"type":"string"}
+        "action": {"type":"string","enum":["rewind","restore","take-back","continue","keep","leave","refuse"]}
+        "why": {"type":"string","description":"it is left out, or stays off"}
+        "moment": {"$ref":"#/components/schemas/Moment"}
+        "partners": {"items":{"type":"string"},"type":"array","description":"the VMs of the plan with which it has exchanged packets"}
+        "host": {"type":"string","description":"on which it is made"}
+        "networks": {"items":{"type":"string"},"type":"array"}
+        "start_order": {"type":"integer"}
+        "start": {"type":"boolean"}
+        "task": {"type":"string","description":"its own part of the work"}
     Problem:
       type: object
       description: "ProblemBody is the body of an answer that is not good."
@@ -866,6 +915,7 @@
         "archive": {"type":"string","description":"the default is the VM's archive, or else the only one"}
         "time": {"type":"string","format":"date-time","description":"the default is the latest"}
         "branch": {"type":"string","description":"needed where several branches have the time"}
+        "entry": {"type":"integer","format":"int64","description":"of the log, with which the moment ends; as in a GroupPlan, with its time and branch"}
         "as_of": {"type":"string","format":"date-time","description":"read the bucket as it was then"}
         "path": {"type":"string","description":"absolute, and spelled as in a listing"}
         "remove_added": {"type":"boolean","description":"remove the files that did not exist then"}
@@ -877,6 +927,15 @@
       properties:
         "since": {"type":"string","format":"date-time"}
         "boot": {"type":"string","description":"of the daemon that was told so; empty once the machine is back"}
+    Replacement:
+      type: object
+      description: "Replacement says that a VM was restored elsewhere and has run there, so the one in this cluster is outdated."
+      required: ["time","branch"]
+      properties:
+        "time": {"type":"string","format":"date-time","description":"by the clock of the archive's storage"}
+        "branch": {"type":"string"}
+        "hosts": {"items":{"type":"string"},"type":"array"}
+        "stopped": {"type":"boolean","description":"the cluster has switched its VM off, or has not started it"}
     ReplicatedFile:
       type: object
       description: "ReplicatedFile is one host's copy of one replicated disk."
@@ -952,9 +1011,10 @@
         "archive": {"type":"string","description":"the default is the VM's archive, or else the only one"}
         "time": {"type":"string","format":"date-time","description":"the default is the latest"}
         "branch": {"type":"string","description":"needed where several branches have the time"}
+        "entry": {"type":"integer","format":"int64","description":"of the log, with which the moment ends; as in a GroupPlan, with its time and branch"}
         "as_of": {"type":"string","format":"date-time","description":"read the bucket as it was then"}
         "as": {"type":"string","description":"As is the name of a new VM. Under its old name the VM gets its old definition. Under another one it has no network, no backup and no archive. Without As, the VM itself is rewound."}
-        "yes": {"type":"boolean","description":"to rewind the VM itself, or to start one whose original still writes to the archive"}
+        "yes": {"type":"boolean","description":"to rewind the VM itself, to leave its partners out, or to start one whose original still writes to the archive"}
         "boot": {"type":"boolean","description":"from its disks, instead of continuing with its memory"}
         "start": {"type":"boolean"}
         "disks": {"items":{"type":"string"},"type":"array","description":"to be made for a new VM, in order; the default is replicated disks"}
@@ -1164,6 +1224,13 @@
         "bases": {"type":"integer"}
         "branch": {"type":"string"}
         "continues": {"$ref":"#/components/schemas/Moment","description":"after a rewind or a restore"}
+    Succession:
+      type: object
+      description: "Succession is how a VM relates to others that have had its name in its archive, as after the loss of a site."
+      properties:
+        "restored": {"$ref":"#/components/schemas/Moment","description":"of another branch, which this VM last continued"}
+        "settled": {"type":"string","format":"date-time","description":"takeovers up to this time are the VM's own, or were overruled by an operator"}
+        "replaced": {"$ref":"#/components/schemas/Replacement"}
     Summary:
       type: object
       description: "Summary is the first line of tandem status."
@@ -1177,7 +1244,7 @@
       required: ["id","kind","text","host","role","began","state"]
       properties:
         "id": {"type":"string"}
-        "kind": {"type":"string","description":"Create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, fence-test, rewind, archive-verify, archive-fetch, put-back, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added."}
+        "kind": {"type":"string","description":"Create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, fence-test, rewind, group-rewind, archive-verify, archive-fetch, put-back, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added."}
         "vm": {"type":"string"}
         "of": {"type":"string","description":"the VM that it is made from"}
         "text": {"type":"string","description":"what was asked for, for people"}
@@ -1185,6 +1252,7 @@
         "by": {"type":"string","description":"who asked; absent if the cluster began it by itself"}
         "role": {"type":"string","enum":["operate","admin"],"description":"that is needed to cancel it"}
         "began": {"type":"string","format":"date-time"}
+        "parent": {"type":"string","description":"the task of which this one is a part; cancelling either cancels both"}
         "state": {"type":"string","enum":["running","undoing","done","failed","cancelled"]}
         "phase": {"type":"string","description":"the present phase, or the last one"}
         "doing": {"type":"string","description":"the phase, for people"}
@@ -1275,6 +1343,7 @@
         "hardware_changes": {"items":{"$ref":"#/components/schemas/HardwareChange"},"type":"array","description":"The latest changes of disks, discs, links and the memory target; the last one is pending unless it is done or has an error."}
         "requests": {"items":{"type":"string"},"type":"array","description":"digests of the latest requests that had an Idempotency-Key"}
         "former_snapshots": {"items":{"type":"string"},"type":"array","description":"that earlier VMs of this name had left when it was created"}
+        "succession": {"$ref":"#/components/schemas/Succession"}
         "spec": {"$ref":"#/components/schemas/Spec"}
         "protected": {"type":"boolean"}
         "status": {"type":"string","description":"`protected`, or `not protected: ` and the reason"}

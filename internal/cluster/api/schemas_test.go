@@ -43,7 +43,7 @@ var bodies = []any{
 	client.Info{}, client.InitRequest{}, client.InsertRequest{}, client.JoinRequest{}, client.LinkRequest{}, client.MadeToken{},
 	client.MemoryRequest{}, client.Moment{}, client.MoveRequest{}, client.Mute{}, client.MuteRequest{}, client.NodeInfo{}, client.NodeChange{},
 	client.OnlyCopy{}, client.OutagesRequest{}, client.ProblemBody{}, client.PutBackReport{}, client.PutBackRequest{}, client.ReplicatedFile{},
-	client.Incidents{}, client.VMPast{},
+	client.Incidents{}, client.VMPast{}, client.GroupRequest{}, client.GroupPlan{},
 	client.Report{}, client.Rescue{}, client.ResizeRequest{}, client.RestoreRequest{}, client.RestoreSnapshotRequest{}, client.RewindRequest{},
 	client.Sample{}, client.Schedule{}, client.ScheduleRequest{}, client.SecretRequest{}, client.ShutdownRequest{}, client.SnapshotInfo{},
 	client.Spec{}, client.StaleStart{}, client.StaleStartRequest{}, client.Task{}, client.TemplateRequest{}, client.Tick{}, client.Timeline{},

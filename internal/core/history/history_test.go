@@ -119,3 +119,20 @@ func FuzzChunk(f *testing.F) {
 		}
 	})
 }
+
+// Release 0.11 reads the notes of packets as a chunk without entries, and its own chunks count as having none.
+func TestNotesOfPackets(t *testing.T) {
+	packets := []Packet{{Entry: 6, From: 1, To: 2, Flow: 3, Ack: 4, End: 5, Size: 9, Sent: true}, {Entry: 5, From: 2, Flow: 67, End: 1 << 31}}
+	encoded := (&Chunk{After: 4, Last: 6, Time: 100, Batch: []byte("entries"), Packets: packets}).Append(nil)
+	if k, rest, err := DecodeChunk(encoded); err != nil || len(rest) > 0 || k.Unnoted || !slices.Equal(k.Packets, packets) || string(k.Batch) != "entries" {
+		t.Errorf("%+v: %v", k, err)
+	}
+	var notes Chunk
+	plain, err := decode(encoded, notes.state)
+	if err != nil || notes.After != 4 || notes.Last != 4 || notes.Time != 100 {
+		t.Errorf("%+v: %v", notes, err)
+	}
+	if k, _, err := DecodeChunk(plain); err != nil || !k.Unnoted || k.Last != 6 {
+		t.Errorf("%+v: %v", k, err)
+	}
+}
