@@ -169,3 +169,15 @@ func (f *Firewall) Sent(card event.DeviceID, frame []byte, now ft.Time) {
 func opens(p summary) bool {
 	return p.Protocol != tcp || p.flags&(syn|ack) == syn || p.flags&(syn|rst) == 0 && p.From.Port() >= firstClientPort
 }
+
+// IsRequest reports whether the sender of a frame seems to be the client of its connection.
+func IsRequest(frame []byte) bool {
+	p := parse(frame)
+	return p.kind == echoRequest || p.kind == ordinary && opens(p)
+}
+
+// MayBeAnswer reports whether a frame seems to continue a TCP connection that its receiver has opened. It opens none.
+func MayBeAnswer(frame []byte) bool {
+	p := parse(frame)
+	return p.kind == ordinary && p.Protocol == tcp && p.flags&syn == 0 && p.To.Port() >= firstClientPort
+}

@@ -94,3 +94,6 @@ func (s *Switch) lookup(now Time, m MAC) *port {
 	}
 	return w.port
 }
+
+// Reaches reports whether an address is that of a group, or of a station that the switch knows.
+func (s *Switch) Reaches(now Time, m MAC) bool { return m.group() || s.lookup(now, m) != nil }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"syscall"
 	"time"
 
 	"golang.org/x/crypto/ssh"
@@ -64,23 +65,63 @@ func (c *Copy) Running() (bool, error) {
 
 // Exec is agent.Client.Exec.
 func (c *Copy) Exec(command string) (exit agent.Exit, err error) {
-	switch ok, answer, err := c.ssh.SendRequest(execRequest, true, []byte(command)); {
+	err = c.askAgent(execRequest, []byte(command), &exit)
+	return exit, err
+}
+
+// Check is agent.Client.Check.
+func (c *Copy) Check(command, input string, limit time.Duration) (end agent.Ending, err error) {
+	request, _ := json.Marshal(check{command, input, limit}) // it has nothing that could fail
+	err = c.askAgent(checkRequest, request, &end)
+	return end, err
+}
+
+func (c *Copy) askAgent(kind string, request []byte, result any) error {
+	switch ok, answer, err := c.ssh.SendRequest(kind, true, request); {
 	case err != nil:
-		return exit, errBroken
+		return errBroken
 	case ok:
-		return exit, json.Unmarshal(answer, &exit)
+		return json.Unmarshal(answer, result)
 	case len(answer) == 0:
-		return exit, agent.ErrAbsent
+		return agent.ErrAbsent
 	default:
-		return exit, fmt.Errorf("%.300q: the guest agent must allow guest-exec; otherwise use --port", answer)
+		return fmt.Errorf("%.300q: the guest agent must allow guest-exec; otherwise use --port", answer)
 	}
 }
 
-// Dial connects to the guest.
+// Connect waits until the copy at the other end of a connection runs.
+func Connect(conn net.Conn) (*Copy, error) {
+	s, hello, err := connect(conn)
+	return &Copy{s, hello.Address, conn}, err
+}
+
+// DialConn is Dial for a caller that needs deadlines.
+func (c *Copy) DialConn(t Target) (net.Conn, error) {
+	server, err := c.Dial(t)
+	if err != nil {
+		return nil, err
+	}
+	ours, theirs := net.Pipe()
+	go control.Splice(theirs, server)
+	return guestConn{ours, t.To}, nil
+}
+
+type guestConn struct {
+	net.Conn
+	to netip.AddrPort
+}
+
+func (c guestConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.to) }
+
+// Dial connects to the guest. The error says whether that has refused, or not answered.
 func (c *Copy) Dial(t Target) (ssh.Channel, error) {
 	data, _ := json.Marshal(t) // it has nothing that could fail
 	server, requests, err := c.ssh.OpenChannel(portChannel, data)
-	if err == nil {
+	if refusal, ok := errors.AsType[*ssh.OpenChannelError](err); ok && refusal.Reason == ssh.ConnectionFailed {
+		return nil, syscall.ECONNREFUSED
+	} else if ok && refusal.Reason == ssh.ResourceShortage {
+		return nil, os.ErrDeadlineExceeded
+	} else if err == nil {
 		go ssh.DiscardRequests(requests)
 	}
 	return server, err

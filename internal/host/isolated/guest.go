@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"net/netip"
 	"sync/atomic"
 	"uuid"
 
@@ -22,7 +21,6 @@ import (
 	"tandem/internal/host/term"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
-	"tandem/internal/services/netswitch"
 )
 
 // Guest is the side that runs the machine.
@@ -31,35 +29,37 @@ type Guest struct {
 	Waker  *host.Waker
 	Engine *process.Engine
 
-	seen      [event.MaxSlots]netip.Addr
-	neighbour *netswitch.Neighbour // nil without a network card
-	agent     *agent.Client
-	console   *term.Hub
-	off       atomic.Bool
+	past    history
+	harness *harness
+	agent   *agent.Client
+	console *term.Hub
+	off     atomic.Bool
 }
 
-// Saw learns the guest's address from a frame that it has sent in its past. ARP counts most, because a router sends from any address.
+// Saw learns the guest's addresses from a frame that it has sent in its past.
 func (g *Guest) Saw(f event.FrameOut) {
-	b := f.Frame.Data
-	if ip, ok := vswitch.SourceIPv4(b); ok && vswitch.VLAN(b) == 0 && (vswitch.IsARP(b) || !g.seen[f.Device].IsValid()) {
-		g.seen[f.Device] = netip.AddrFrom4(ip)
+	if g.past == nil {
+		g.past = history{}
+	}
+	if vswitch.Check(f.Frame) {
+		g.past.add(f)
 	}
 }
 
-// Serve runs a machine until the client is done. Its date goes on from where it is.
-func (g *Guest) Serve(client net.Conn, m *machine.Machine, disks [event.MaxSlots]world.Disk) (err error) {
-	devices, hello := world.Devices{Disks: disks}, greeting{}
+// Serve runs a machine on a Network until the client is done. Its date goes on from where it is.
+func (g *Guest) Serve(client, network net.Conn, m *machine.Machine, disks [event.MaxSlots]world.Disk) (err error) {
+	var cards []card
 	for slot, d := range m.Config().Devices {
-		if d.Kind != machine.NetDevice {
-			continue
+		if d.Kind == machine.NetDevice {
+			cards = append(cards, card{event.DeviceID(slot), d.MAC})
 		}
-		c := &cable{frames: make(chan event.Frame, maxFrames), wake: g.Waker.Wake}
-		if devices.Networks[slot] = c; g.neighbour == nil {
-			if g.neighbour, err = netswitch.NewNeighbour(d.MAC, c.emit); err != nil {
-				return err
-			}
-			c.neighbour, hello.Address = g.neighbour, g.seen[slot]
-		}
+	}
+	if g.harness, err = attach(network, cards, g.past, g.Waker.Wake); err != nil {
+		return err
+	}
+	devices, hello := world.Devices{Disks: disks}, greeting{Address: g.harness.address()}
+	for _, c := range g.harness.cables {
+		devices.Networks[c.slot] = c
 	}
 	g.agent = agent.New(g.Waker.Wake, func(agent.Kind, string) {})
 	defer g.agent.Close()
@@ -98,42 +98,3 @@ func (g *Guest) run(ctx context.Context, m *machine.Machine, devices world.Devic
 	})
 	return r.Err()
 }
-
-// maxFrames is how many frames may wait for the guest.
-const maxFrames = 256
-
-// cable is a world.Network that leads to the neighbour, or nowhere.
-type cable struct {
-	neighbour *netswitch.Neighbour
-	frames    chan event.Frame
-	wake      func()
-}
-
-func (c *cable) emit(f event.Frame) {
-	select {
-	case c.frames <- f:
-		c.wake()
-	default:
-	}
-}
-
-func (c *cable) Send(f event.Frame) {
-	if c.neighbour != nil {
-		c.neighbour.Take(f.Data)
-	}
-}
-
-func (c *cable) Recv() (f event.Frame, ok bool) {
-	select {
-	case f, ok = <-c.frames:
-	default:
-	}
-	return f, ok
-}
-
-func (*cable) Flush()        {}
-func (*cable) Mark() uint64  { return 0 }
-func (*cable) Logged(uint64) {}
-func (*cable) Up() bool      { return true }
-func (*cable) Fenced() bool  { return false }
-func (*cable) Close() error  { return nil }

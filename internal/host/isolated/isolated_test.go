@@ -67,7 +67,7 @@ func TestSilentClient(t *testing.T) {
 		go func() { _, _ = io.Copy(a, b); a.Close() }()
 		go func() { _, _ = io.Copy(b, a); b.Close() }()
 		client, ended := &mutedConn{Conn: far}, make(chan error, 1)
-		go func() { ended <- serveSearch(t.Context(), server, nil) }()
+		go func() { ended <- service{}.serve(t.Context(), server) }()
 		if _, err := BeginSearch(client); err != nil {
 			t.Fatal(err)
 		}

@@ -5,14 +5,12 @@ package isolated
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net"
 	"os"
 	"time"
 
 	"golang.org/x/crypto/ssh"
 
-	"tandem/internal/host"
 	"tandem/internal/host/control"
 )
 
@@ -26,14 +24,9 @@ type Moments interface {
 
 // Offer runs work, which serves a socket, and returns the other end of that. Its client is told an error of work.
 func Offer(work func(socket *os.File) error) (net.Conn, error) {
-	ours, theirs, err := host.SocketPair()
+	conn, theirs, err := socketPair()
 	if err != nil {
 		return nil, err
-	}
-	defer ours.Close()
-	conn, err := net.FileConn(ours)
-	if err != nil {
-		return nil, errors.Join(err, theirs.Close())
 	}
 	go func() {
 		defer theirs.Close()
@@ -45,24 +38,52 @@ func Offer(work func(socket *os.File) error) (net.Conn, error) {
 }
 
 // ServeSearch runs one copy at a time until the client is done, or gone.
-func ServeSearch(ctx context.Context, socket *os.File, m Moments) error {
+func ServeSearch(ctx context.Context, socket *os.File, m Moments, warnings []string) error {
+	return service{warnings, m.Quick, func(ctx context.Context, c ssh.NewChannel) { serveMoment(ctx, c, m) }}.serveFile(ctx, socket)
+}
+
+// ServeMembers joins a client with copies that run together, by the names of their VMs, until it is done, or gone.
+func ServeMembers(ctx context.Context, socket *os.File, copies map[string]net.Conn, warnings []string) error {
+	return service{warnings: warnings, channel: func(_ context.Context, c ssh.NewChannel) {
+		name := string(c.ExtraData())
+		guest := copies[name]
+		if c.ChannelType() != memberChannel || guest == nil {
+			_ = c.Reject(ssh.Prohibited, "a channel needs the type member, and the name of a VM that has no channel yet")
+			return
+		}
+		if client, requests, err := c.Accept(); err == nil {
+			delete(copies, name)
+			go ssh.DiscardRequests(requests)
+			go control.Splice(client, guest)
+		}
+	}}.serveFile(ctx, socket)
+}
+
+// service is the server's side of a search.
+type service struct {
+	warnings []string
+	quick    func(ctx context.Context, from, until time.Time) time.Time // may be nil
+	channel  func(context.Context, ssh.NewChannel)
+}
+
+func (s service) serveFile(ctx context.Context, socket *os.File) error {
 	conn, err := net.FileConn(socket)
 	if err != nil {
 		return err
 	}
-	return serveSearch(ctx, conn, m)
+	return s.serve(ctx, conn)
 }
 
 // maxSilence is how long a search keeps its memory and its space for a client that does not answer.
 const maxSilence = 5 * time.Minute
 
-func serveSearch(ctx context.Context, conn net.Conn, m Moments) error {
+func (s service) serve(ctx context.Context, conn net.Conn) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	context.AfterFunc(ctx, func() { conn.Close() })
 	watchdog := time.AfterFunc(maxSilence, cancel)
 	defer watchdog.Stop()
-	client, channels, requests, err := greet(conn, greeting{})
+	client, channels, requests, err := greet(conn, greeting{Warnings: s.warnings})
 	if err != nil {
 		return err
 	}
@@ -71,15 +92,15 @@ func serveSearch(ctx context.Context, conn net.Conn, m Moments) error {
 		defer cancel()
 		for q := range requests { // a reply fails only if the client has left
 			var ends [2]time.Time
-			if q.Type == quickRequest && json.Unmarshal(q.Payload, &ends) == nil {
-				_ = q.Reply(true, []byte(m.Quick(ctx, ends[0], ends[1]).Format(time.RFC3339Nano)))
+			if q.Type == quickRequest && s.quick != nil && json.Unmarshal(q.Payload, &ends) == nil {
+				_ = q.Reply(true, []byte(s.quick(ctx, ends[0], ends[1]).Format(time.RFC3339Nano)))
 			} else if _ = q.Reply(false, nil); q.Type == endRequest {
 				cancel()
 			}
 		}
 	}()
 	for c := range channels {
-		serveMoment(ctx, c, m)
+		s.channel(ctx, c)
 	}
 	return nil
 }
@@ -119,13 +140,14 @@ func serveMoment(ctx context.Context, c ssh.NewChannel, m Moments) {
 // Search is the client's side.
 type Search struct {
 	session
-	conn net.Conn
+	Warnings []string
+	conn     net.Conn
 }
 
 // BeginSearch waits until the other side is ready.
 func BeginSearch(conn net.Conn) (*Search, error) {
-	s, _, err := connect(conn)
-	return &Search{s, conn}, err
+	s, hello, err := connect(conn)
+	return &Search{s, hello.Warnings, conn}, err
 }
 
 // Quick is that of Moments.
@@ -139,13 +161,19 @@ func (s *Search) Quick(from, until time.Time) (t time.Time) {
 
 // Copy waits until the guest of a moment runs. The copy before it must have ended.
 func (s *Search) Copy(t time.Time) (*Copy, error) {
-	c, requests, err := s.ssh.OpenChannel(momentChannel, []byte(t.Format(time.RFC3339Nano)))
+	return s.open(momentChannel, t.Format(time.RFC3339Nano))
+}
+
+// Member returns one of the copies that run together.
+func (s *Search) Member(vm string) (*Copy, error) { return s.open(memberChannel, vm) }
+
+func (s *Search) open(kind, data string) (*Copy, error) {
+	c, requests, err := s.ssh.OpenChannel(kind, []byte(data))
 	if err != nil {
 		return nil, errBroken
 	}
 	go ssh.DiscardRequests(requests)
-	inner, hello, err := connect(channelConn{s.conn, c})
-	return &Copy{inner, hello.Address, s.conn}, err
+	return Connect(channelConn{s.conn, c})
 }
 
 // channelConn is a channel with the addresses of its connection.

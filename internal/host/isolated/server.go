@@ -47,6 +47,8 @@ func (g *Guest) answer(ctx context.Context, client net.Conn, hello greeting) {
 		switch q.Type {
 		case endRequest:
 			return
+		case checkRequest:
+			go func() { _ = q.Reply(g.check(q.Payload)) }()
 		case execRequest:
 			go func() { _ = q.Reply(g.exec(string(q.Payload))) }()
 		default:
@@ -55,16 +57,25 @@ func (g *Guest) answer(ctx context.Context, client net.Conn, hello greeting) {
 	}
 }
 
-// exec answers with an agent.Exit, or with why there is none, or with nothing if no agent answers.
-func (g *Guest) exec(command string) (ok bool, answer []byte) {
-	exit, err := g.agent.Exec(command)
+func (g *Guest) exec(command string) (ok bool, answer []byte) { return replyOf(g.agent.Exec(command)) }
+
+func (g *Guest) check(request []byte) (ok bool, answer []byte) {
+	var c check
+	if err := json.Unmarshal(request, &c); err != nil {
+		return replyOf(nil, err)
+	}
+	return replyOf(g.agent.Check(c.Command, c.Input, c.Limit))
+}
+
+// replyOf answers with the agent's result, or with why there is none, or with nothing if no agent answers.
+func replyOf(result any, err error) (ok bool, answer []byte) {
 	switch {
 	case errors.Is(err, agent.ErrAbsent):
 		return false, nil
 	case err != nil:
 		return false, []byte(err.Error())
 	}
-	answer, err = json.Marshal(exit)
+	answer, err = json.Marshal(result)
 	return err == nil, answer
 }
 
@@ -85,15 +96,15 @@ const dialTime = 10 * time.Second
 
 func (g *Guest) forward(ctx context.Context, c ssh.NewChannel) {
 	var t Target
-	if c.ChannelType() != portChannel || json.Unmarshal(c.ExtraData(), &t) != nil || !t.To.Addr().Is4() || t.From.Is6() || g.neighbour == nil {
+	if c.ChannelType() != portChannel || json.Unmarshal(c.ExtraData(), &t) != nil || !t.To.Addr().Is4() || t.From.Is6() || len(g.harness.cables) == 0 {
 		_ = c.Reject(ssh.Prohibited, "a port needs a network card and IPv4 addresses")
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
-	server, err := g.neighbour.Dial(ctx, cmp.Or(t.From, nextTo(t.To.Addr())), t.To)
+	server, err := g.harness.neighbour.Dial(ctx, cmp.Or(t.From, nextTo(t.To.Addr())), t.To)
 	if err != nil {
-		_ = c.Reject(ssh.ConnectionFailed, err.Error())
+		_ = c.Reject(map[bool]ssh.RejectionReason{true: ssh.ConnectionFailed, false: ssh.ResourceShortage}[ctx.Err() == nil], err.Error())
 		return
 	}
 	defer server.Close()

@@ -4,23 +4,49 @@ package rewind
 
 import (
 	"cmp"
+	"context"
 	"net"
+	"os"
 
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
 
-// runCopy is the end of a Replay for Search.Copy. It first saves the machine for the next one.
+// Copy says how a guest continues from its moment: see package isolated. Only the blocks that it uses are downloaded.
+type Copy struct {
+	Network *isolated.Network
+	Member  int // which of the Network's it is
+	KVM     bool
+	Client  *os.File // the socket on which it is served
+}
+
+// Copy runs the guest until its client is done.
+func (j *Job) Copy(ctx context.Context, c Copy) error {
+	_, err := j.copy(ctx, c, nil)
+	return err
+}
+
+func (j *Job) copy(ctx context.Context, c Copy, prepare func(context.Context) error) (r Result, err error) {
+	if j.network, err = c.Network.Plug(c.Member); err != nil {
+		return r, err
+	}
+	defer j.network.Close()
+	j.extra = c.Client
+	return j.do(ctx, Task{Goal: ForCopy, KVM: c.KVM, Saves: j.replayed != nil}, j.Moment.Time, prepare)
+}
+
+// runCopy is the end of a Replay for a Copy.
 func (r *replayer) runCopy() error {
-	if !r.Off && !r.m.Config().Checkpoints { // a checkpoint is relative to the one before, so they can continue only from a base
+	if r.Saves && !r.Off && !r.m.Config().Checkpoints { // a checkpoint is relative to the one before, so they can continue only from a base
 		r.Seq, r.Step = r.Executed()
 		if err := cmp.Or(store(r.output, r.m.Save), need{Use: leavesLog}.ask(r.job)); err != nil {
 			return err
 		}
 	}
 	conn, err := net.FileConn(r.extra())
-	if err != nil {
+	network, second := net.FileConn(os.NewFile(uintptr(firstDiskFD+len(r.Slots)+1), "network"))
+	if err = cmp.Or(err, second); err != nil {
 		return err
 	}
 	var all [event.MaxSlots]world.Disk
@@ -29,7 +55,7 @@ func (r *replayer) runCopy() error {
 			all[slot] = &liveDisk{disk: r.disks.slots[slot], size: d.Capacity}
 		}
 	}
-	return r.guest.Serve(conn, r.m, all)
+	return r.guest.Serve(conn, network, r.m, all)
 }
 
 // liveDisk is a world.Disk. Without a disk, such as for a CD-ROM, each request fails.

@@ -40,6 +40,7 @@ type Job struct {
 	fed     []fedChunk
 	feeding func(fedChunk) error // if set, it is called before a chunk is fed
 	extra   *os.File             // for the replay, if its goal has one
+	network *os.File             // of a copy
 	reader  *archive.Reader
 	changed history.Extents // by the replay
 
@@ -163,6 +164,9 @@ func (j *Job) replay(ctx context.Context, t Task, until history.Millis) (r Resul
 	}
 	if j.extra != nil {
 		cmd.ExtraFiles = append(cmd.ExtraFiles, j.extra)
+	}
+	if j.network != nil {
+		cmd.ExtraFiles = append(cmd.ExtraFiles, j.network)
 	}
 	var feeding, serving error
 	var helpers sync.WaitGroup

@@ -49,13 +49,14 @@ const (
 // Task is what a Job tells its Replay.
 type Task struct {
 	Goal   Goal             `json:"goal"`
-	Slots  []event.DeviceID `json:"slots"`          // of the disks, in the order of their descriptors
-	Sizes  []uint64         `json:"sizes"`          // of those in the base
-	Memory uint64           `json:"memory"`         // of the guest
-	KVM    bool             `json:"kvm,omitempty"`  // a copy needs it
-	From   event.Seq        `json:"from,omitempty"` // a recording begins after this entry
-	Path   client.GuestName `json:"path,omitempty"` // of a file
-	Disk   *int             `json:"disk,omitempty"` // the only slot on which to look for it
+	Slots  []event.DeviceID `json:"slots"`           // of the disks, in the order of their descriptors
+	Sizes  []uint64         `json:"sizes"`           // of those in the base
+	Memory uint64           `json:"memory"`          // of the guest
+	KVM    bool             `json:"kvm,omitempty"`   // a copy needs it
+	Saves  bool             `json:"saves,omitempty"` // a copy first saves its machine, for the next one of a search
+	From   event.Seq        `json:"from,omitempty"`  // a recording begins after this entry
+	Path   client.GuestName `json:"path,omitempty"`  // of a file
+	Disk   *int             `json:"disk,omitempty"`  // the only slot on which to look for it
 
 	Volume   string              `json:"volume,omitempty"` // the only file system to serve
 	Greeting guestfiles.Greeting `json:"greeting,omitzero"`
@@ -91,7 +92,7 @@ type Result struct {
 }
 
 // The descriptors of a Replay's process, after the standard ones. It reads the recording from its standard input, and writes
-// the Result to its standard output. Some goals have one more after those of the disks.
+// the Result to its standard output. Some goals have one more after those of the disks, and a copy then has its network.
 const (
 	needsFD = 3 + iota
 	outputFD

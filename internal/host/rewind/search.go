@@ -56,9 +56,8 @@ func (s *Search) keepOnly(kept *savepoint) {
 	})
 }
 
-// Copy lets the guest continue from a moment, cut off from every network, and serves it on a socket: see package isolated.
-// Only the blocks that it uses are downloaded.
-func (s *Search) Copy(ctx context.Context, m archive.Moment, kvm bool, socket *os.File) error {
+// Copy is Job.Copy for a moment.
+func (s *Search) Copy(ctx context.Context, m archive.Moment, c Copy) error {
 	var before *savepoint
 	for _, p := range s.saved {
 		if p.Moment.Time <= m.Time {
@@ -79,9 +78,9 @@ func (s *Search) Copy(ctx context.Context, m archive.Moment, kvm bool, socket *o
 	if before != nil && before.Moment.Base.BaseName == m.Base.BaseName {
 		j.from, prepare = before, func(context.Context) error { return j.copyDisks(before.Job) }
 	}
-	s.saved, j.extra = append(s.saved, next), socket
+	s.saved = append(s.saved, next)
 	j.replayed = sync.OnceValue(func() error { return cmp.Or(next.openDisks(), next.copyDisks(j)) })
-	r, err := j.do(ctx, Task{Goal: ForCopy, KVM: kvm}, m.Time, prepare)
+	r, err := j.copy(ctx, c, prepare)
 	if next.seq, next.step = r.Seq, r.Step; err != nil || r.Seq == 0 || len(next.disks) != len(j.disks) || os.Rename(j.OutputFile(), next.OutputFile()) != nil {
 		s.keepOnly(before)
 	}

@@ -34,6 +34,14 @@ func (d Directory) Answer(message []byte) (reply []byte, ok bool) {
 	return nil, false
 }
 
+// ServerFailure returns the reply to a DNS query that no resolver can be asked. It is nil for any other message.
+func ServerFailure(message []byte) []byte {
+	if q, ok := parseQuery(message); ok {
+		return q.reply(dnsmessage.RCodeServerFailure)
+	}
+	return nil
+}
+
 func (d Directory) answer(q query) (reply []byte, ok bool) {
 	name := strings.TrimSuffix(strings.ToLower(q.Name.String()), ".")
 	var addresses []netip.Addr

@@ -21,17 +21,16 @@ import (
 	"tandem/internal/machine/packet"
 )
 
-// Neighbour is the only other machine on a guest's network, whatever its subnet. It connects to the guest, and leads nowhere.
+// Neighbour is a machine on a guest's network, whatever its subnet. It connects to the guest, and leads nowhere.
 type Neighbour struct {
 	stack *stack.Stack
 	link  *link
-	guest vswitch.MAC
 }
 
-// NewNeighbour returns that of a network card. emit gets its frames; it must not block.
-func NewNeighbour(guest vswitch.MAC, emit func(event.Frame)) (*Neighbour, error) {
+// NewNeighbour returns one whose frames go to emit, which fills in the guest's MAC address and must not block.
+func NewNeighbour(emit func(event.Frame)) (*Neighbour, error) {
 	const mtu = 1500
-	n := &Neighbour{guest: guest, link: &link{mtu: mtu, mac: linkAddress(gatewayMAC), emit: emit}, stack: stack.New(stack.Options{
+	n := &Neighbour{link: &link{mtu: mtu, mac: linkAddress(gatewayMAC), emit: emit}, stack: stack.New(stack.Options{
 		NetworkProtocols:   []stack.NetworkProtocolFactory{ipv4.NewProtocol, arp.NewProtocol},
 		TransportProtocols: []stack.TransportProtocolFactory{tcp.NewProtocol},
 	})}
@@ -46,17 +45,30 @@ func NewNeighbour(guest vswitch.MAC, emit func(event.Frame)) (*Neighbour, error)
 func (n *Neighbour) Dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (*gonet.TCPConn, error) {
 	own := tcpip.ProtocolAddress{Protocol: ipv4.ProtocolNumber, AddressWithPrefix: netip.PrefixFrom(from, from.BitLen())}
 	_ = n.stack.AddProtocolAddress(nic, own, stack.AddressProperties{}) // it may have that already
-	if err := n.stack.AddStaticNeighbor(nic, ipv4.ProtocolNumber, to.Addr(), linkAddress(n.guest)); err != nil {
+	if err := n.stack.AddStaticNeighbor(nic, ipv4.ProtocolNumber, to.Addr(), linkAddress(vswitch.Broadcast)); err != nil {
 		return nil, fmt.Errorf("network stack: %v", err)
 	}
 	return gonet.DialTCPWithBind(ctx, n.stack, tcpip.FullAddress{Addr: from}, tcpip.FullAddress{Addr: to.Addr(), Port: to.Port()}, ipv4.ProtocolNumber)
 }
 
-// Take takes a frame of the guest, for whichever MAC address: the guest remembers those of its former network.
-func (n *Neighbour) Take(frame []byte) {
-	if kind := packet.Type(frame); kind == packet.TypeIPv4 {
-		n.link.deliverFrame(event.Frame{Data: frame})
-	} else if q, _ := vswitch.ParseARP(frame); kind == packet.TypeARP && q.SeeksNeighbour() { // it claims every address, such as the router's
-		n.link.emit(event.Frame{Data: q.Reply(gatewayMAC)})
+// Take takes a packet of the guest if it belongs to one of the Neighbour's connections. Another machine may have the same address.
+func (n *Neighbour) Take(p packet.IP) bool {
+	if !p.To.Is4() || p.Protocol != packet.TCP || len(p.Payload()) < packet.TCPLen {
+		return false
 	}
+	from, to := packet.Ports(p.Payload())
+	id := stack.TransportEndpointID{LocalAddress: p.To, LocalPort: to, RemoteAddress: p.From, RemotePort: from}
+	if n.stack.FindTransportEndpoint(ipv4.ProtocolNumber, tcp.ProtocolNumber, id, nic) == nil {
+		return false
+	}
+	n.link.deliver(ipv4.ProtocolNumber, p.Bytes)
+	return true
+}
+
+// Answer returns the reply if a frame asks who has one of the Neighbour's addresses, and otherwise nil.
+func (n *Neighbour) Answer(frame []byte) []byte {
+	if q, ok := vswitch.ParseARP(frame); ok && q.SeeksNeighbour() && n.stack.CheckLocalAddress(0, ipv4.ProtocolNumber, q.Target.IP) != 0 {
+		return q.Reply(gatewayMAC)
+	}
+	return nil
 }
