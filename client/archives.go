@@ -87,10 +87,11 @@ const (
 	RiskClock        RiskKind = "wrong-clock"   // of the primary's host, or of the storage
 	RiskUnreadyHost  RiskKind = "unready-host"  // a server could not continue the history
 	RiskLostMoments  RiskKind = "lost-moments"  // older ones can't be restored
+	RiskFailedChecks RiskKind = "failed-checks" // a copy of the VM from the archive fails its checks
 )
 
 // RiskKinds lists them all.
-var RiskKinds = []RiskKind{RiskDamage, RiskSecondWriter, RiskClock, RiskUnreadyHost, RiskLostMoments}
+var RiskKinds = []RiskKind{RiskDamage, RiskSecondWriter, RiskClock, RiskUnreadyHost, RiskLostMoments, RiskFailedChecks}
 
 // ArchiveTraffic counts what the primary's host has asked of the storage for a VM, apart from restores and verifications.
 type ArchiveTraffic struct {
@@ -206,6 +207,7 @@ type ArchiveJob struct {
 	Resumes  bool      `json:"resumes,omitempty"` // the VM has its memory
 	Started  bool      `json:"started,omitempty"`
 	Unread   bool      `json:"unread,omitempty"` // the blocks that the guest has not changed were neither read nor written
+	Trial    *Trial    `json:"trial,omitempty"`  // of a verification, unless the VM was off
 	Warnings []string  `json:"warnings,omitempty"`
 	Error    string    `json:"error,omitempty"`
 }

@@ -41,6 +41,10 @@ type VMRecord struct {
 
 	Succession Succession `json:"succession,omitzero"`
 
+	// Trial says that it was made from another VM's archive, and was not connected to a network of other VMs. It raises no alarm, unless
+	// it gets a backup, an archive or a check.
+	Trial bool `json:"trial,omitempty"`
+
 	Variables Variables `json:"-"` // that a VM is created with; they are stored beside its record
 }
 

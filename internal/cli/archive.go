@@ -139,13 +139,21 @@ func verifyArchiveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.print(c.OutOrStdout(), job, func(w io.Writer) {
+			err = a.print(c.OutOrStdout(), job, func(w io.Writer) {
 				fmt.Fprintf(w, "%s can be restored as of %s: its base is undamaged, and the replay is exact (hashes compared: %d)\n", job.VM, exactTime(job.Time), job.Checks)
+				for _, line := range job.Trial.Lines() {
+					fmt.Fprintln(w, line)
+				}
 			})
+			if err == nil && job.Trial.Failing() != "" {
+				return fmt.Errorf("the archive is undamaged, but the copy of %s fails checks that the VM passes: examine it with tandem archive open", job.VM)
+			}
+			return err
 		})
 	c.Long = "Downloads and checks all of a base, and replays the log after it, without touching the VM. For the latest moment, it\n" +
 		"also checks that all other moments have their objects, and warns if not. Each VM is also verified on a schedule:\n" +
-		"see --archive-verify of tandem set. After a failure, the VM gets a new base."
+		"see --archive-verify of tandem set. After a failure, the VM gets a new base.\n\n" +
+		"It then starts copies of the VM and of those that it talks to, which reach only each other, and runs the VM's checks."
 	c.Example = "  tandem archive verify db\n  tandem archive verify db --at 'yesterday 23:10'"
 	at.add(c, "at", "moment to verify; default: the latest")
 	return c

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -95,6 +96,11 @@ func (f *readFlags) search(c *cobra.Command, r archiveReader, vm string, first c
 	if err != nil {
 		return err
 	}
+	return f.over(c, conn, use)
+}
+
+// over calls use once the other end of a connection is ready to run copies.
+func (f *readFlags) over(c *cobra.Command, conn net.Conn, use func(*isolated.Search) error) error {
 	defer conn.Close()
 	if !f.isDirect() { // otherwise the search ends with the context, and then removes its files
 		defer context.AfterFunc(c.Context(), func() { conn.Close() })()

@@ -23,6 +23,7 @@ type archiveReader interface {
 	ArchivedFiles(ctx context.Context, vm string, m client.Moment, view client.FileView) (net.Conn, error)
 	ArchivedRecording(ctx context.Context, vm string, from client.Moment, until time.Time) (io.ReadCloser, error)
 	FileVersions(ctx context.Context, vm string, from client.Moment, until time.Time, path string, disk int) ([]client.FileVersion, error)
+	OpenTrial(ctx context.Context, vms []client.GroupMember, at client.Moment) (net.Conn, error)
 	SearchArchive(ctx context.Context, vm string, first client.Moment) (net.Conn, error)
 }
 

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -37,16 +38,18 @@ type openFlags struct {
 
 func openCommand() *cobra.Command {
 	var o openFlags
-	c := asking("open NAME --at TIME", "Run a copy of a VM as it was at any second, to get data out of it", 1, 1, "the name of a VM", o.run)
-	c.Long = "The copy continues from that moment with its memory, cut off from every network. Only the blocks that it uses are\n" +
-		"downloaded, and all that it changes is discarded. With neither --port nor --command, you get its console.\n\n" +
-		"The command of --command runs on this machine, where $HOST and $PORT lead to the first --port, and its exit status becomes\n" +
-		"tandem's. Without --port, the guest agent runs it in the copy, and only the end of its output is shown."
+	c := asking("open NAME... --at TIME", "Run copies of VMs as they were at any second, to get data out or to try them", 1, maxNamed, "the names of VMs", o.run)
+	c.Long = "The copies continue from one moment with their memory and their connections. They keep their addresses, names and firewall\n" +
+		"rules, and reach only each other. Only the blocks that they use are downloaded, and all that they change is discarded.\n" +
+		"With neither --port nor --command, you get the console of the first.\n\n" +
+		"The command of --command runs on this machine, where $HOST and $PORT lead to the first --port, and $PORT_WEB_443 to web:443.\n" +
+		"Its exit status becomes tandem's. Without --port, the guest agent runs it in the first copy, and only the end of its output is shown."
 	c.Example = "  tandem archive open db --at 14:02:06 --port 5432\n" +
-		"  tandem archive open db --at 14:02:06 --port 5432 --command 'pg_dump -h $HOST -p $PORT -t orders shop' >orders.sql\n  tandem archive open web --at '1h ago'"
+		"  tandem archive open db --at 14:02:06 --port 5432 --command 'pg_dump -h $HOST -p $PORT -t orders shop' >orders.sql\n" +
+		"  tandem archive open web db --at 14:02:07 --port web:443 --command ./smoke-test\n  tandem archive open web --at '1h ago'"
 	o.at.add(c, "at", "moment to open; default: the latest")
 	f := c.Flags()
-	f.StringArrayVar(&o.ports, "port", nil, "TCP port of the guest to offer at 127.0.0.1, or LOCAL:GUEST, where a LOCAL of 0 is any free one; may be repeated")
+	f.StringArrayVar(&o.ports, "port", nil, "TCP port to offer at 127.0.0.1, as [LOCAL:][VM:]PORT; a LOCAL of 0 is any free one, which is the default with a VM; may be repeated")
 	f.StringVar(&o.command, "command", "", "shell command to run, after which the copy ends")
 	f.BoolVar(&o.console, "console", false, "connect to the copy's console, also with --port")
 	addReachFlags(c, &o.reach)
@@ -62,27 +65,74 @@ func addReachFlags(c *cobra.Command, r *bisect.Reach) {
 
 var errIPv6 = usageError{errors.New("a copy is reached by IPv4 only: give such an address")}
 
-// offeredPort is a port of this machine that leads to one of the copy.
+// offeredPort is a port of this machine that leads to one of a copy.
 type offeredPort struct {
 	*net.TCPListener
+	vm    string
 	guest uint16
 }
 
-func offerPort(text string) (offeredPort, error) {
-	localText, guestText, both := strings.Cut(text, ":")
-	if !both {
-		guestText = localText
+// parsePort reads [LOCAL:][VM:]PORT. A number before the port is a local one, even if a VM has that name.
+func parsePort(text string, vms []string) (local uint16, p offeredPort, _ error) {
+	parts := strings.Split(text, ":")
+	guestText := parts[len(parts)-1]
+	localText, name := parts[0], ""
+	if _, err := strconv.Atoi(localText); len(parts) == 3 {
+		name = parts[1]
+	} else if len(parts) == 2 && err != nil {
+		localText, name = "0", parts[0]
 	}
-	local, err := strconv.ParseUint(localText, 10, 16)
-	guest, invalid := strconv.ParseUint(guestText, 10, 16)
-	if err != nil || invalid != nil || guest == 0 {
-		return offeredPort{}, usageError{fmt.Errorf("--port %.40s: give a port such as 5432, or LOCAL:GUEST", text)}
+	from, err := strconv.ParseUint(localText, 10, 16)
+	to, invalid := strconv.ParseUint(guestText, 10, 16)
+	switch {
+	case err != nil || invalid != nil || to == 0 || len(parts) > 3:
+		err = errors.New("give a port such as 5432, or LOCAL:PORT, VM:PORT or LOCAL:VM:PORT")
+	case name == "" && len(vms) > 1:
+		err = fmt.Errorf("say whose port it is, as in %s:%d", vms[0], to)
+	case name != "" && !slices.Contains(vms, name):
+		err = fmt.Errorf("choose a VM that is opened: %s", strings.Join(vms, ", "))
+	default:
+		return uint16(from), offeredPort{vm: cmp.Or(name, vms[0]), guest: uint16(to)}, nil
 	}
-	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: int(local)})
+	return 0, p, usageError{fmt.Errorf("--port %.80s: %w", text, err)}
+}
+
+func offerPort(text string, vms []string) (offeredPort, error) {
+	local, p, err := parsePort(text, vms)
+	if err != nil {
+		return p, err
+	}
+	p.TCPListener, err = net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: int(local)})
 	if errno := syscall.Errno(0); errors.As(err, &errno) {
-		err = fmt.Errorf("listen at 127.0.0.1:%d: %w; choose another port with --port LOCAL:%d, or any with --port 0:%[3]d", local, errno, guest)
+		far := strconv.Itoa(int(p.guest))
+		if len(vms) > 1 {
+			far = p.vm + ":" + far
+		}
+		err = fmt.Errorf("listen at 127.0.0.1:%d: %w; choose another port with --port LOCAL:%s, or any with --port 0:%[3]s", local, errno, far)
 	}
-	return offeredPort{l, uint16(guest)}, err
+	return p, err
+}
+
+// variable returns the entry of the environment that names the local port.
+func (p offeredPort) variable() string {
+	_, port, _ := net.SplitHostPort(p.Addr().String())
+	return fmt.Sprintf("PORT_%s_%d=%s", strings.NewReplacer("-", "_", ".", "_").Replace(strings.ToUpper(p.vm)), p.guest, port)
+}
+
+// openCopies are those that run, by the names of their VMs.
+type openCopies map[string]*isolated.Copy
+
+// running reports whether all guests are on.
+func (all openCopies) running() (bool, error) {
+	allOn := true
+	for _, guest := range all {
+		on, err := guest.Running()
+		if err != nil {
+			return false, err
+		}
+		allOn = allOn && on
+	}
+	return allOn, nil
 }
 
 func (o *openFlags) run(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
@@ -97,66 +147,100 @@ func (o *openFlags) run(ctx context.Context, c *cobra.Command, a *asks, list []s
 	}
 	var ports []offeredPort
 	for _, text := range o.ports {
-		p, err := offerPort(text)
+		p, err := offerPort(text, list)
 		if err != nil {
 			return err
 		}
 		defer p.Close()
-		ports = append(ports, p)
+		if ports = append(ports, p); o.reach.Address.IsValid() && p.vm != ports[0].vm {
+			return usageError{errors.New("--address is that of one guest: give only ports of that VM, or leave it out")}
+		}
 	}
-	return o.withCopy(c, a, list[0], m, func(guest *isolated.Copy) error {
-		if err := o.forward(c, guest, ports); err != nil {
+	return o.withCopies(c, a, list, m, func(all openCopies) error {
+		if err := o.forward(c, all, ports); err != nil {
 			return err
 		}
-		switch {
+		switch first := all[list[0]]; {
 		case o.command != "" && len(ports) == 0:
-			return o.runInGuest(c, guest)
+			return o.runInGuest(c, first)
 		case o.command != "":
-			return runBeside(c, guest, o.command, ports[0])
+			return runBeside(c, all, o.command, ports)
 		case o.console || len(ports) == 0:
-			return attachConsole(c, guest)
+			return attachConsole(c, first)
 		}
-		return awaitEnd(ctx, guest)
+		return awaitEnd(ctx, all)
 	})
 }
 
-// withCopy calls use while a copy of a moment runs.
-func (o *openFlags) withCopy(c *cobra.Command, a *asks, vm string, m client.Moment, use func(*isolated.Copy) error) error {
+// withCopies calls use while copies of a moment run.
+func (o *openFlags) withCopies(c *cobra.Command, a *asks, vms []string, m client.Moment, use func(openCopies) error) error {
 	r, err := o.at.reader(c, a)
 	if err != nil {
 		return err
 	}
 	slow := time.AfterFunc(2*time.Second, func() { fmt.Fprintln(c.ErrOrStderr(), "reading the guest's memory and replaying the log") })
 	defer slow.Stop()
-	return o.at.search(c, r, vm, m, func(copies *isolated.Search) error {
-		guest, err := copies.Copy(m.Time)
-		if slow.Stop(); err != nil {
-			return cmp.Or(c.Context().Err(), err)
+	conn, err := o.connect(c.Context(), r, vms, m)
+	if err != nil {
+		return err
+	}
+	return o.at.over(c, conn, func(s *isolated.Search) error {
+		for _, text := range s.Warnings {
+			printWarning(c, text)
 		}
-		defer guest.End()
-		if on, err := guest.Running(); err != nil || !on {
-			return cmp.Or(err, fmt.Errorf("%s was off at that moment: choose an earlier one, or read its files with tandem archive mount", vm))
+		all, open := openCopies{}, s.Member
+		if len(vms) == 1 {
+			open = func(string) (*isolated.Copy, error) { return s.Copy(m.Time) }
 		}
-		return use(guest)
+		for _, vm := range vms {
+			guest, err := open(vm)
+			if slow.Stop(); err != nil {
+				return cmp.Or(c.Context().Err(), err)
+			}
+			defer guest.End()
+			if on, err := guest.Running(); err != nil || !on {
+				return cmp.Or(err, fmt.Errorf("%s was off at that moment: choose an earlier one, or read its files with tandem archive mount", vm))
+			}
+			all[vm] = guest
+		}
+		return use(all)
 	})
 }
 
-func (o *openFlags) forward(c *cobra.Command, guest *isolated.Copy, ports []offeredPort) error {
+func (o *openFlags) connect(ctx context.Context, r archiveReader, vms []string, m client.Moment) (net.Conn, error) {
+	if len(vms) == 1 {
+		return r.SearchArchive(ctx, vms[0], m)
+	}
+	var q client.GroupRequest
+	for _, vm := range vms {
+		q.VMs = append(q.VMs, client.GroupMember{Name: vm})
+	}
+	if err := o.at.setBranches(&q); err != nil {
+		return nil, err
+	}
+	return r.OpenTrial(ctx, q.VMs, m)
+}
+
+func (o *openFlags) forward(c *cobra.Command, all openCopies, ports []offeredPort) error {
 	var addresses []string
 	for _, p := range ports {
-		target, err := o.reach.Target(guest, p.guest)
+		guest, reach := all[p.vm], o.reach
+		target, err := reach.Target(guest, p.guest)
 		if err != nil {
-			return err
+			return fmt.Errorf("%s: %w", p.vm, err)
 		}
-		if !o.reach.AwaitPort(guest, target) && c.Context().Err() == nil {
+		if !reach.AwaitPort(guest, target) && c.Context().Err() == nil {
 			printWarning(c, fmt.Sprintf("the guest does not accept connections at %s: check the port, --address and --source", target.To))
 		}
 		go guest.Forward(p.TCPListener, target)
-		addresses = append(addresses, p.Addr().String())
+		if addresses = append(addresses, p.Addr().String()); len(all) > 1 {
+			addresses[len(addresses)-1] += fmt.Sprintf(" for %s:%d", p.vm, p.guest)
+		}
 	}
 	if len(ports) > 0 && o.command == "" {
 		end := map[bool]string{false: "Ctrl-C", true: "Ctrl-A x"}[o.console]
-		fmt.Fprintf(c.OutOrStdout(), "The copy answers at %s until you press %s.\n", strings.Join(addresses, " and "), end)
+		who := map[bool]string{false: "The copy answers", true: "The copies answer"}[len(all) > 1]
+		fmt.Fprintf(c.OutOrStdout(), "%s at %s until you press %s.\n", who, strings.Join(addresses, " and "), end)
 	}
 	return nil
 }
@@ -172,14 +256,17 @@ func (o *openFlags) runInGuest(c *cobra.Command, guest *isolated.Copy) error {
 	return exitError(min(max(exit.Status, 1), 255))
 }
 
-// runBeside runs a command on this machine. Its result counts only if the copy has lasted.
-func runBeside(c *cobra.Command, guest *isolated.Copy, command string, p offeredPort) error {
-	address, port, _ := net.SplitHostPort(p.Addr().String())
+// runBeside runs a command on this machine. Its result counts only if the copies have lasted.
+func runBeside(c *cobra.Command, all openCopies, command string, ports []offeredPort) error {
+	address, port, _ := net.SplitHostPort(ports[0].Addr().String())
 	cmd := exec.CommandContext(c.Context(), "/bin/sh", "-c", command)
 	cmd.Env = append(os.Environ(), "HOST="+address, "PORT="+port)
+	for _, p := range ports {
+		cmd.Env = append(cmd.Env, p.variable())
+	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
 	err := cmd.Run()
-	_, broken := guest.Running()
+	_, broken := all.running()
 	switch {
 	case c.Context().Err() != nil:
 		return errors.New("interrupted")
@@ -212,17 +299,17 @@ func attachConsole(c *cobra.Command, guest *isolated.Copy) error {
 	ctx, cancel := context.WithCancel(c.Context())
 	defer cancel()
 	ended := make(chan error, 1)
-	go func() { ended <- awaitEnd(ctx, guest); cancel() }()
+	go func() { ended <- awaitEnd(ctx, openCopies{"": guest}); cancel() }()
 	if left := (&session{term: t, woken: woken}).serve(ctx, conn); left {
 		cancel()
 	}
 	return errors.Join(t.Close(), <-ended)
 }
 
-// awaitEnd returns when ctx ends, or with an error when the copy does.
-func awaitEnd(ctx context.Context, guest *isolated.Copy) error {
+// awaitEnd returns when ctx ends, or with an error when a copy does.
+func awaitEnd(ctx context.Context, all openCopies) error {
 	for {
-		switch on, err := guest.Running(); {
+		switch on, err := all.running(); {
 		case ctx.Err() != nil:
 			return nil
 		case err != nil:

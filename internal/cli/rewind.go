@@ -69,7 +69,7 @@ func (r *rewindFlags) run(ctx context.Context, c *cobra.Command, a *asks, vm str
 		case !job.Started:
 			fmt.Fprintf(w, "to start it: tandem start %s\n", job.VM)
 		case job.VM != vm && len(r.Networks) == 0:
-			fmt.Fprintf(w, "it runs without a network: tandem console %s\n", job.VM)
+			fmt.Fprintf(w, "it is a trial, without a network and without checks: tandem console %s\n", job.VM)
 		}
 	})
 }
@@ -107,7 +107,7 @@ func rewindCommand() *cobra.Command {
 	r.add(c)
 	f := c.Flags()
 	f.StringVar(&r.As, "as", "", "name of a second VM to create; default: rewind the VM itself")
-	f.BoolVar(&r.Yes, "yes", false, "confirm that the VMs themselves are to be rewound, also if they then disagree with others")
+	f.BoolVar(&r.Yes, "yes", false, "confirm that the VMs themselves are to be rewound, also if they then disagree with others, or that a second VM may reach real services")
 	f.BoolVar(&r.RewriteDisks, "rewrite-disks", false, "trust nothing on the VM's disks, and write every block; for a drive that may have damaged them")
 	f.BoolVar(&r.Start, "start", true, "start a new VM")
 	f.StringVar((*string)(&r.OtherDisks), "other-disks", "", "keep or overwrite, if a drive no longer holds the disk that it had then; as for tandem snapshot restore")

@@ -51,14 +51,20 @@ func (r *rewindFlags) describeGroup(c *cobra.Command, q client.GroupRequest, vms
 		}
 		m.Networks = append(m.Networks, network)
 	}
-	for text := range strings.FieldsFuncSeq(r.to.branch, func(r rune) bool { return r == ',' || r == ' ' }) {
-		m, branch, err := memberOf(&q, "branch", text)
+	err := r.to.setBranches(&q)
+	return q, err
+}
+
+// setBranches gives the VMs of a request the branches that --branch names.
+func (f *momentFlags) setBranches(q *client.GroupRequest) error {
+	for text := range strings.FieldsFuncSeq(f.branch, func(r rune) bool { return r == ',' || r == ' ' }) {
+		m, branch, err := memberOf(q, "branch", text)
 		if err != nil {
-			return q, err
+			return err
 		}
 		m.Branch = strings.ToLower(branch)
 	}
-	return q, nil
+	return nil
 }
 
 // memberOf reads a flag's VM=VALUE. The name may be left out if the request has only one VM.

@@ -617,6 +617,15 @@ details:
       - {$ref: '#/components/parameters/asOf'}
       - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
     responses: {'101': {description: The connection of the search}}
+  GET /v1/vms/{name}/archive/trial:
+    description: 'As for a search, but the first line comes when all copies run, and may have `warnings`. A channel of the type `member`, with the name of a VM as its data, leads to its copy.'
+    parameters:
+      - {$ref: '#/components/parameters/archive'}
+      - {$ref: '#/components/parameters/branch'}
+      - {$ref: '#/components/parameters/asOf'}
+      - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
+      - {name: with, in: query, description: 'Another VM, as NAME or NAME=BRANCH. It may be repeated.', schema: {type: string}}
+    responses: {'101': {description: The connection of the trial}}
   POST /v1/vms/{name}/rewind:
     description: To restore a VM on a new cluster, add its archive, and give its own name as `as`.
     answer: The job

@@ -153,7 +153,7 @@ func (q inquiry) archiveWorks() bool {
 
 func (q inquiry) archiveIsRehearsed() bool {
 	switch a := q.info.Archive; {
-	case a == nil, client.RiskKind(q.held.Subject) == client.RiskLostMoments: // a record of its own has that
+	case a == nil, client.RiskKind(q.held.Subject) == client.RiskLostMoments, client.RiskKind(q.held.Subject) == client.RiskFailedChecks: // a record of its own has those
 		return true
 	case client.RiskKind(q.held.Subject) == client.RiskUnreadyHost:
 		return !slices.ContainsFunc(q.nodes, func(h client.Node) bool {

@@ -102,6 +102,7 @@ func (sv Survey) Describe(i *registry.VMInfo, f Facts) {
 	i.Conditions = condition.List(i.Name, condition.Standing(found))
 	f.noted.Apply(i.Conditions, sv.now)
 	muteAccepted(i.Conditions, f.proof)
+	muteTrial(i)
 	condition.Sum(&i.VMStatus, proofs)
 	i.Survives = sv.survives(i, f)
 	i.Health = append(i.Health, guestComponents(i)...)
@@ -121,6 +122,15 @@ func muteAccepted(list client.Conditions, p registry.Proof) {
 	for at, c := range list {
 		if !condition.Accepted(c) && slices.Contains(p.Accepted, condition.Of(c.Kind).Doubt) {
 			list[at].Muted = &client.Mute{Condition: c.ID, Reason: AcceptedReason}
+		}
+	}
+}
+
+// muteTrial mutes all of a trial, as a mute of the whole VM does.
+func muteTrial(i *registry.VMInfo) {
+	for at, c := range i.Conditions {
+		if i.IsTrial() && c.Muted == nil {
+			i.Conditions[at].Muted = &client.Mute{Condition: i.Name, Reason: "the VM is a trial"}
 		}
 	}
 }

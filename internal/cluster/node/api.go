@@ -149,6 +149,7 @@ func (n *Node) routes() (routes []api.Route) {
 		{Pattern: "GET /v1/vms/{name}/archive/recording", Summary: "Get a recording of a stretch of a VM's history", Command: "archive recording", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeRecording},
 		{Pattern: "GET /v1/vms/{name}/archive/versions", Summary: "List the seconds at which a guest's file or directory changed", Command: "archive versions", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeVersions},
 		{Pattern: "GET /v1/vms/{name}/archive/search", Summary: "Run copies of moments that are cut off from every network", Command: "archive open", Role: client.Admin, Scoped: own, Serve: joining(n.rewinder.Search)},
+		{Pattern: "GET /v1/vms/{name}/archive/trial", Summary: "Run copies of several VMs that reach only each other", Command: "archive open", Role: client.Admin, Scoped: own, Serve: joining(n.rewinder.Trial)},
 		{Pattern: "POST /v1/vms/{name}/archive/put-back", Summary: "Make files in the running guest as they were at a moment", Command: "archive put-back", Role: client.Operate, Scoped: own, Inside: access.Always("put files back, because that writes into the guest as root"),
 			Do: api.NamedWithBody(n.rewinder.PutBack)},
 		{Pattern: "GET /v1/vms/{name}/archive/present", Summary: "Wait until the archive has a VM's present state", Role: client.View, Scoped: own, Do: n.viaServer(api.Named(n.rewinder.AwaitPresent))},

@@ -48,6 +48,9 @@ func ArchiveOf(s *registry.Snapshot, v registry.VM, now time.Time) *client.Archi
 	if check.Lacks != "" {
 		a.Risks = append(a.Risks, client.ArchiveRisk{Kind: client.RiskLostMoments, Text: check.Lacks})
 	}
+	if check.Failing != "" {
+		a.Risks = append(a.Risks, client.ArchiveRisk{Kind: client.RiskFailedChecks, Text: "the archive is undamaged, but the VM's copy from it has failed checks that the VM passes: " + check.Failing})
+	}
 	return a
 }
 

@@ -55,6 +55,7 @@ type ArchiveCheck struct {
 	Began   time.Time `json:"began,omitzero"`
 	Ended   time.Time `json:"ended,omitzero"`
 	Error   string    `json:"error,omitempty"`
-	Damaged time.Time `json:"damaged,omitzero"` // when damage was last found; no new base builds on an earlier base
-	Lacks   string    `json:"lacks,omitempty"`  // which older moments can't be restored, and why
+	Damaged time.Time `json:"damaged,omitzero"`  // when damage was last found; no new base builds on an earlier base
+	Lacks   string    `json:"lacks,omitempty"`   // which older moments can't be restored, and why
+	Failing string    `json:"failing,omitempty"` // the checks that the VM passes, and its copy in the trial has not
 }

@@ -59,6 +59,12 @@ func (v VM) Is(other VM) bool { return v.Name == other.Name && v.Made.Equal(othe
 // Cards returns the VM's network cards, each with its MAC address.
 func (v VM) Cards() []nic.Card { return nic.WithMACs(v.Spec.Cards, nic.MAC(v.Name, 0)) }
 
+// IsTrial reports whether the VM only tries out another one's past, so that nobody needs to hear of its troubles. A backup, an archive
+// or a check shows that somebody has come to depend on it.
+func (v VM) IsTrial() bool {
+	return v.Trial && !v.FT && !v.Spec.HasCheck() && v.Spec.Archive().Name == ""
+}
+
 // WithUUID returns the VM's settings with the UUID that its guest sees. A clone is made at another time, so it gets another one.
 func (v VM) WithUUID() vmspec.Spec {
 	if v.Spec.Arch == string(image.AMD64) {

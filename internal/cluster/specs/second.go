@@ -10,6 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nic"
 )
 
@@ -89,4 +90,36 @@ func setsAddress(word string) bool {
 		return err == nil || strings.HasPrefix(first, "[")
 	}
 	return false
+}
+
+// ForTrial changes the settings of a second VM that is made from the first one's archive, and gets some networks. Away from the first
+// VM's clients and partners its checks would fail, so it has none, and the cluster never restarts it.
+func ForTrial(first vmspec.Spec, networks []string) vmspec.Spec {
+	return first.Edit(func(s *client.Spec) {
+		s.Service, s.Checks, s.CheckCommands, s.OnCheckFailure, s.OnPowerOff = 0, nil, nil, "", ""
+		if len(networks) > 0 {
+			s.SetNetworks(networks)
+		}
+	})
+}
+
+// Exposure says in a sentence why a trial with some cards could reach the real application, or returns nothing. first has the
+// cards of the VM that it is made from, which may be in another cluster.
+func Exposure(s *registry.Snapshot, trial string, cards, first []nic.Card) string {
+	used := slices.Clone(first)
+	for _, v := range s.VMs {
+		if !v.Trial && !v.Deleted {
+			used = append(used, v.Spec.Cards...)
+		}
+	}
+	for _, c := range cards {
+		_, routed := c.Route()
+		if routed || slices.ContainsFunc(used, func(o nic.Card) bool {
+			return c.Shared() && o.Shared() && c.Segment() == o.Segment() && c.VLAN == o.VLAN
+		}) {
+			return fmt.Sprintf("%s is a trial, and on %s its guest would reach real services and could change their data "+
+				"('tandem archive open' runs copies that reach only each other)", trial, c.Network())
+		}
+	}
+	return ""
 }

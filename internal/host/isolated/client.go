@@ -18,6 +18,7 @@ import (
 	"tandem/client"
 	"tandem/internal/base/loopback"
 	"tandem/internal/host/agent"
+	"tandem/internal/host/control"
 )
 
 // Copy is the client's side. To interrupt its methods, close the connection.

@@ -9,6 +9,7 @@ import (
 	"os"
 
 	"tandem/internal/core/world"
+	"tandem/internal/host/isolated"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )

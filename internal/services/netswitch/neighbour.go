@@ -57,7 +57,7 @@ func (n *Neighbour) Take(p packet.IP) bool {
 		return false
 	}
 	from, to := packet.Ports(p.Payload())
-	id := stack.TransportEndpointID{LocalAddress: p.To, LocalPort: to, RemoteAddress: p.From, RemotePort: from}
+	id := stack.TransportEndpointID{Local: netip.AddrPortFrom(p.To, to), Remote: netip.AddrPortFrom(p.From, from)}
 	if n.stack.FindTransportEndpoint(ipv4.ProtocolNumber, tcp.ProtocolNumber, id, nic) == nil {
 		return false
 	}

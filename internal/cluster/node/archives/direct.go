@@ -75,6 +75,9 @@ func (d *Direct) VerifyArchive(ctx context.Context, vm string, at client.Moment)
 		if err == nil && j.Moment.Cut && at.Time.IsZero() {
 			return archive.NewLoss(errors.New("a part of the newest log is missing"), j.Moment.Time)
 		}
+		if err == nil && !result.Off {
+			done.Trial = d.try(ctx, d.source(vm, at), at, j)
+		}
 		if err != nil || !at.Time.IsZero() {
 			return err
 		}
@@ -119,6 +122,10 @@ func (d *Direct) replay(ctx context.Context, vm string, at client.Moment, until 
 	for _, text := range src.warnings(m) {
 		d.Warn(text)
 	}
+	return d.inTemporary(src, m, use)
+}
+
+func (d *Direct) inTemporary(src source, m archive.Moment, use func(*rewind.Job) error) error {
 	dir, err := os.MkdirTemp("", "tandem-archive-")
 	if err != nil {
 		return fmt.Errorf("%w: set TMPDIR to a directory with free space", err)

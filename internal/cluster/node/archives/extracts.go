@@ -82,11 +82,12 @@ func (rw *Rewinder) serve(w http.ResponseWriter, r *http.Request, what, contentT
 // extracting is the work of a task whose output is the answer to a request. It ends with that request.
 type extracting struct {
 	reading
-	request context.Context // nil after a restart of the daemon
-	do      extractor
-	copies  uint64 // how many copies of the guest's memory the task keeps in files
-	running atomic.Pointer[tasks.Run]
-	made    atomic.Pointer[extract]
+	request  context.Context // nil after a restart of the daemon
+	do       extractor
+	copies   uint64 // how many copies of the guest's memory the task keeps in files
+	partners uint64 // bytes of memory for the copies of other VMs
+	running  atomic.Pointer[tasks.Run]
+	made     atomic.Pointer[extract]
 }
 
 // extract is the output file of an extracting task, or its error.
@@ -107,7 +108,7 @@ func (w *extracting) run(what string, query url.Values) (_ *extract, err error) 
 	}
 	err = w.rw.Tasks.Do(w.request, tasks.Request{Kind: client.TaskArchiveFetch, VM: w.Of, Text: fmt.Sprintf("fetch %s of %s from %s", what, w.Of, text(w.moment.Time)),
 		Work: w, Accept: func(ctx context.Context, r *tasks.Run) error {
-			return w.claim(ctx, r, registry.Need{Snapshots: w.copies * w.moment.Base.Images[archive.MemoryImage].Size})
+			return w.claim(ctx, r, registry.Need{Memory: w.partners, Snapshots: w.copies * w.moment.Base.Images[archive.MemoryImage].Size})
 		}})
 	if x := w.made.Load(); x != nil {
 		return x, x.err

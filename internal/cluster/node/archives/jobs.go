@@ -159,7 +159,7 @@ func (w *reading) claim(ctx context.Context, r *tasks.Run, n registry.Need) erro
 	if w.rw.Local.Witness {
 		return api.Refuse("%s is a witness, which runs no guests: ask a server", n.Host)
 	}
-	n.Snapshots, n.Memory = n.Snapshots+logSpace, w.moment.Base.Images[archive.MemoryImage].Size
+	n.Snapshots, n.Memory = n.Snapshots+logSpace, n.Memory+w.moment.Base.Images[archive.MemoryImage].Size
 	return r.Reserve(ctx, n)
 }
 

@@ -46,6 +46,7 @@ type rewinding struct {
 
 	TakesBack bool `json:"takes_back,omitempty"` // the moment is another site's, which has its own addresses for the VM's disks
 	InGroup   bool `json:"in_group,omitempty"`   // its parent task decides when the VM is stopped and started (group.go)
+	Trial     bool `json:"trial,omitempty"`      // as in client.VMRecord
 
 	host    string   // the host that is to do the work; empty for this host
 	leftOut []string // the warning about its partners
@@ -126,6 +127,11 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 		q.Networks = specs.SecondCards(registry.VM{Name: vm, Spec: d.Spec}, q.Networks, !q.Boot)
 		if err := checkOwnNetwork(s, vm, *q); err != nil {
 			return err
+		}
+		if why := specs.Exposure(s, q.As, nic.Cards(q.Networks), d.Spec.Cards); why != "" && !q.Yes {
+			return api.Failf(http.StatusConflict, "%s: choose a bridge or VLAN that no other VM uses, or add --yes", why)
+		} else if w.Trial = why == ""; w.Trial {
+			d.Spec = specs.ForTrial(d.Spec, q.Networks)
 		}
 		d.FT, d.Snapshots, d.Verifying, archiveName = false, nil, nil, ""
 	}
@@ -340,7 +346,7 @@ func (w *rewinding) create(ctx context.Context, r *tasks.Run) error {
 			return err
 		}
 		r.Warnings(warnings)
-		f.Resume = w.Result.Resumes
+		f.Resume, v.Trial = w.Result.Resumes, w.Trial
 		w.Fill.VM, w.Fill.Job = v, f
 	}
 	if err := r.Save(ctx); err != nil {

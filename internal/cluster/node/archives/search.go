@@ -21,7 +21,6 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/observe"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/host/isolated"
 	"tandem/internal/host/rewind"
@@ -125,7 +124,7 @@ func (rw *Rewinder) Search(ctx context.Context, vm string, query url.Values) (ne
 	return isolated.Offer(func(socket *os.File) error {
 		x := &extracting{reading: reading{rw: rw, Of: vm}, request: ctx, copies: rewind.SearchCopies}
 		x.do = func(ctx context.Context, j *rewind.Job, _ time.Time) error {
-			return cmp.Or(x.source.search(ctx, j, socket, explain), os.WriteFile(j.OutputFile(), nil, 0o600))
+			return cmp.Or(x.source.search(ctx, x.request, j, socket, explain), os.WriteFile(j.OutputFile(), nil, 0o600))
 		}
 		_, err := x.run("isolated copies", query)
 		return err
@@ -135,17 +134,18 @@ func (rw *Rewinder) Search(ctx context.Context, vm string, query url.Values) (ne
 // SearchArchive runs isolated copies of moments from one on.
 func (d *Direct) SearchArchive(ctx context.Context, vm string, first client.Moment) (net.Conn, error) {
 	return isolated.Offer(func(socket *os.File) error {
-		return d.replay(ctx, vm, first, time.Time{}, func(j *rewind.Job) error { return d.source(vm, first).search(ctx, j, socket, explainDirect) })
+		return d.replay(ctx, vm, first, time.Time{}, func(j *rewind.Job) error { return d.source(vm, first).search(ctx, ctx, j, socket, explainDirect) })
 	})
 }
 
-func (src source) search(ctx context.Context, j *rewind.Job, socket *os.File, explain func(error) error) error {
+// search serves a client. The context of its request says which VMs it may know of.
+func (src source) search(ctx, request context.Context, j *rewind.Job, socket *os.File, explain func(error) error) error {
 	s, err := j.NewSearch()
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	return isolated.ServeSearch(ctx, socket, searching{src, s, explain})
+	return isolated.ServeSearch(ctx, socket, searching{src, s, explain}, trial{src.at(j.Moment)}.absent(request))
 }
 
 // searching implements isolated.Moments.
@@ -160,9 +160,8 @@ func (s searching) Copy(ctx context.Context, t time.Time, socket *os.File) error
 	if err != nil {
 		return err
 	}
-	var d definition
-	kvm := json.Unmarshal(m.Base.Definition, &d) == nil && d.Spec.Engine == vmspec.EngineKVM
-	return s.explain(s.search.Copy(ctx, m, kvm, socket))
+	alone := trial{s.source.at(m)}
+	return s.explain(s.search.Copy(ctx, m, alone.copyOf(0, alone.network(), socket)))
 }
 
 // Quick returns a time between from and until that needs little replay: the first whole second after the middle base. It is

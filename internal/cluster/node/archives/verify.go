@@ -3,14 +3,17 @@
 package archives
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
@@ -28,6 +31,9 @@ type verifying struct {
 	Old    bool          `json:"old,omitempty"`   // it also restores an earlier moment
 	Counts time.Time     `json:"counts,omitzero"` // VM.Made, if the outcome counts for the VM's status
 	Keep   time.Duration `json:"keep,omitempty"`  // the VM's retention, if the outcome counts
+	Scope  client.Scope  `json:"scope,omitzero"`  // of the token that has asked, which limits the partners
+
+	trial *client.Trial // once it has run
 }
 
 // Verify begins to rehearse a restore: it reads all of a base, and replays the log up to a moment.
@@ -40,7 +46,7 @@ func (rw *Rewinder) beginVerify(ctx context.Context, vm string, q client.Moment,
 	if err != nil {
 		return client.ArchiveJob{}, err
 	}
-	w := &verifying{reading: reading{rw: rw, Of: vm, At: q}, Old: old}
+	w := &verifying{reading: reading{rw: rw, Of: vm, At: q}, Old: old, Scope: api.Who(ctx).Scope}
 	if v, _ := s.VM(vm); isLatestOf(v, q) {
 		w.Counts, w.Keep = v.Made, v.Spec.Archive().Keep
 	}
@@ -92,8 +98,17 @@ func (w *verifying) verify(ctx context.Context, r *tasks.Run) error {
 	}
 	m := *w.moment
 	var result rewind.Result
-	err := w.replay(ctx, r, m, func(j *rewind.Job) (err error) { result, err = j.Verify(ctx); return err })
-	r.SetResult(client.ArchiveJob{VM: w.Of, Time: archive.TimeOf(m.Time), Checks: result.Checks})
+	began := w.rw.Records.Newest()
+	err := w.replay(ctx, r, m, func(j *rewind.Job) (err error) {
+		if result, err = j.Verify(ctx); err != nil || result.Off {
+			return err
+		}
+		if _, err = r.EmptyDir(local.SnapshotsDir); err == nil { // the trial needs none of the disks' files
+			w.trial = w.try(ctx, r, began, j)
+		}
+		return cmp.Or(ctx.Err(), err)
+	})
+	r.SetResult(client.ArchiveJob{VM: w.Of, Time: archive.TimeOf(m.Time), Checks: result.Checks, Trial: w.trial})
 	r.Warnings(w.source.warnings(m))
 	if err == nil && m.Cut && w.At.Time.IsZero() {
 		return archive.NewLoss(errors.New("a part of the newest log is missing"), m.Time)
@@ -103,12 +118,12 @@ func (w *verifying) verify(ctx context.Context, r *tasks.Run) error {
 
 func (w *verifying) record(ctx context.Context, lacks string, outcome error) {
 	if !w.Counts.IsZero() && ctx.Err() == nil {
-		w.rw.recordCheck(ctx, registry.VM{Name: w.Of, Made: w.Counts}, lacks, outcome)
+		w.rw.recordCheck(ctx, registry.VM{Name: w.Of, Made: w.Counts}, lacks, w.trial, outcome)
 	}
 }
 
 // recordCheck records the outcome of a verification. After a failure the VM gets a new base (session.Policy).
-func (rw *Rewinder) recordCheck(ctx context.Context, v registry.VM, lacks string, outcome error) {
+func (rw *Rewinder) recordCheck(ctx context.Context, v registry.VM, lacks string, tried *client.Trial, outcome error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	_ = rw.Records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error { // without a record, it is repeated
@@ -121,7 +136,8 @@ func (rw *Rewinder) recordCheck(ctx context.Context, v registry.VM, lacks string
 			r.Error = fmt.Sprintf("%.400s", explain(outcome))
 			text = "the rehearsal of a restore from the archive failed: " + r.Error
 		} else {
-			r.Lacks = lacks
+			r.Lacks, r.Failing = lacks, tried.Failing()
+			text = strings.Join(append([]string{text}, tried.Lines()...), "; ")
 		}
 		if errors.As(outcome, new(*archive.PackError)) || errors.Is(outcome, rewind.ErrDiverged) {
 			r.Damaged = r.Ended

@@ -10,22 +10,23 @@ import (
 	"net/netip"
 	"slices"
 	"syscall"
+	"time"
 
 	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/servicecheck"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/agent"
 )
 
 // These errors make a check impossible, as do the errors of lan.CheckOwner.
 var (
 	errNoCard       = errors.New("the guest has no network card that the hosts can reach")
-	errNotStarted   = errors.New("the guest's shell can't start the command")
 	errMayBeOtherVM = errors.New("the guest has not been seen to use that address, or another VM on its switch has")
 )
 
 // obstacles are the errors that say nothing about the guest's service. The system errors among them are faults of this host.
-var obstacles = []error{errNoCard, errMayBeOtherVM, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, errNotStarted, errUnprivileged,
+var obstacles = []error{errNoCard, errMayBeOtherVM, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, servicecheck.ErrNotStarted, errUnprivileged,
 	syscall.EADDRINUSE, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS, syscall.EADDRNOTAVAIL, syscall.ENETUNREACH, syscall.EPERM}
 
 var errNoAddress = errors.New("the guest has no address")
@@ -66,19 +67,7 @@ func (l *realLAN) runCommand(ctx context.Context, q probe.Question) error {
 	if err != nil {
 		return err
 	}
-	command, input := q.Check.Command, ""
-	if q.Secret != "" { // the agent logs a command's arguments, and all users of the guest can see them
-		command, input = "IFS= read -r SECRET || exit 126; export SECRET; "+command, q.Secret+"\n"
-	}
-	switch end, err := p.Client.Exec(ctx, command, input, q.Check.Timeout); {
-	case err != nil:
-		return err
-	case end.TimedOut:
-		return servicecheck.Failure(fmt.Sprintf("the command does not end within %v", q.Check.Timeout))
-	case end.Status == 126, end.Status == 127: // not executable, or not found
-		return fmt.Errorf("%w, and exits with %d", errNotStarted, end.Status)
-	case end.Status != 0:
-		return servicecheck.Failure(fmt.Sprintf("the command exits with %d", end.Status))
-	}
-	return nil
+	return servicecheck.RunCommand(q.Check, q.Secret, func(command, input string, limit time.Duration) (agent.Ending, error) {
+		return p.Client.Exec(ctx, command, input, limit)
+	})
 }

@@ -55,10 +55,14 @@ func newsOf(vm string, e client.Event) (notify.Item, bool) {
 	return notify.ItemOf(kind, vm, text, e.Time), kind != ""
 }
 
-// isMuted reports whether news is about the inside of a guest whose VM is muted for planned work.
+// isMuted reports whether news is about the inside of a guest whose VM is muted for planned work, or about a trial.
 func (rc *Records) isMuted(news notify.Item) bool {
 	s := rc.Newest()
-	return (news.Kind == notify.Crashed || news.Kind == notify.RebootLoop) && s != nil && s.Noted.SilencesVM(news.Subject, time.Now())
+	if s == nil {
+		return false
+	}
+	v, _ := s.VM(news.Subject)
+	return v.IsTrial() || (news.Kind == notify.Crashed || news.Kind == notify.RebootLoop) && s.Noted.SilencesVM(news.Subject, time.Now())
 }
 
 // stopTime is how long a guest may take to shut down, or to boot after a reset or a reboot, without counting as down.

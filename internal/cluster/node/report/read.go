@@ -82,7 +82,7 @@ func (rec *Recorder) Report(ctx context.Context, query url.Values) (client.Repor
 		return client.Report{}, err
 	}
 	vms := slices.DeleteFunc(slices.Clone(s.VMs), func(v registry.VM) bool {
-		wanted := v.Name == name || name == "" && !s.Template(v)
+		wanted := v.Name == name || name == "" && !s.Template(v) && !v.IsTrial()
 		return v.Deleted || !wanted || !scope.HasVM(v.Name)
 	})
 	if name != "" && len(vms) == 0 {

@@ -76,6 +76,9 @@ func (rec *Recorder) Observe(context.Context) {
 	failing := rec.Health.FailingChecks()
 	for at := range view.VMs {
 		i := &view.VMs[at]
+		if i.IsTrial() {
+			continue
+		}
 		exists[i.Name] = true
 		t := rec.trackOf(i.VM)
 		own, here := rec.Table.ReplicaOf(i.Name)

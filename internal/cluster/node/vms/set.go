@@ -210,6 +210,9 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (r
 			return registry.VM{}, err
 		}
 	}
+	if why := specs.Exposure(s, v.Name, v.Spec.Cards, nil); v.Trial && why != "" && !slices.Equal(was.Networks(), v.Spec.Networks()) {
+		lost, v.Trial = append(lost, why), false
+	}
 	if q.Force {
 		ctx = api.Confirm(ctx)
 	}
