@@ -53,3 +53,16 @@ func TestUnplug(t *testing.T) {
 		t.Errorf("a copy without a network gets the warnings %q", again)
 	}
 }
+
+// A trial is exposed on a routed card, and where its original or another real VM is.
+func TestExposure(t *testing.T) {
+	web, trial := registry.VM{Name: "web"}, registry.VM{Name: "old-web", Trial: true}
+	web.Spec.Cards, trial.Spec.Cards = nic.Cards([]string{"tap:a,bridge=br0"}), nic.Cards([]string{"tap:b,bridge=br0,vlan=9"})
+	s, first := &registry.Snapshot{VMs: []registry.VM{trial, web}}, nic.Cards([]string{"tap:c,bridge=br1"})
+	for network, want := range map[string]bool{"none": false, "tap:d,bridge=br0,vlan=9": false, "tap:d,bridge=br2": false,
+		"tap:d,bridge=br0": true, "tap:d,bridge=br1": true, "route:private": true, "route:10.0.0.5": true} {
+		if why := Exposure(s, "old-db", nic.Cards([]string{network}), first); (why != "") != want {
+			t.Errorf("%s: %q", network, why)
+		}
+	}
+}

@@ -96,6 +96,18 @@ func (n *Network) Unreached() []netip.Addr {
 	return slices.SortedFunc(maps.Keys(n.router.unreached), netip.Addr.Compare)
 }
 
+// LacksNAT reports whether a private guest has sent to a copy on a bridge or a switch, which would have seen a server's address.
+func (n *Network) LacksNAT() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for pair := range n.router.natted {
+		if _, isCopy := n.router.places[pair[1]]; isCopy {
+			return true
+		}
+	}
+	return false
+}
+
 // Plug returns the socket for the Guest of a member. The caller closes it when that has ended.
 func (n *Network) Plug(member int) (*os.File, error) {
 	conn, theirs, err := socketPair()

@@ -8,6 +8,7 @@ import (
 
 	"tandem/internal/core/firewall"
 	"tandem/internal/core/vswitch"
+	"tandem/internal/host/nic"
 	"tandem/internal/machine/packet"
 )
 
@@ -20,6 +21,7 @@ type router struct {
 	sought    map[netip.Addr]bool   // a guest has asked who has the address
 	waiting   map[netip.Addr][]byte // the last packet for an address that has no place yet
 	unreached map[netip.Addr]bool
+	natted    map[[2]netip.Addr]bool // a private guest has sent to an address that it would reach through NAT
 }
 
 // link is a port and a VLAN, with the tag that the segment sees.
@@ -39,7 +41,8 @@ const maxAddresses = 1024
 var routerMAC = vswitch.MAC{0x02, 't', 'n', 'd', 'r', 0x01}
 
 func newRouter() router {
-	return router{places: map[netip.Addr]place{}, sought: map[netip.Addr]bool{}, waiting: map[netip.Addr][]byte{}, unreached: map[netip.Addr]bool{}}
+	return router{places: map[netip.Addr]place{}, sought: map[netip.Addr]bool{}, waiting: map[netip.Addr][]byte{}, unreached: map[netip.Addr]bool{},
+		natted: map[[2]netip.Addr]bool{}}
 }
 
 func remember[K comparable, V any](table map[K]V, key K, v V) {
@@ -108,8 +111,12 @@ func (r *router) route(from *port, frame []byte) {
 	if !ok {
 		return
 	}
+	if from.Kind() == nic.KindPrivate && r.routedTo(p.To) == nil {
+		remember(r.natted, [2]netip.Addr{p.From, p.To}, true)
+	}
 	at, known := r.places[p.To]
 	switch to := r.routedTo(p.To); {
+	case to != nil && to.Kind() == nic.KindPrivate && from.segment != nil && !r.natted[[2]netip.Addr{p.To, p.From}]: // only answers pass a NAT
 	case to != nil:
 		place{link: link{port: to}}.send(p.To, p.Bytes) // its gateway writes the addresses
 	case known && (at.segment == from.segment || p.To.IsGlobalUnicast()):

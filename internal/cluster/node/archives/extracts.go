@@ -140,6 +140,9 @@ func (w *extracting) extract(ctx context.Context, r *tasks.Run) error {
 		return errUnwanted
 	}
 	w.made.Store(x)
+	if errors.As(x.err, new(copyError)) { // A token that is limited to this VM must learn nothing about the others.
+		return errors.New("one of the copies has failed")
+	}
 	if errors.As(x.err, new(rewind.GuestError)) { // Users who may only view tasks must learn nothing about the guest's files.
 		return errors.New("it could not be read from the guest")
 	}

@@ -50,6 +50,7 @@ const (
 	doubtScope   = "the trial may not start all VMs that it talks to"
 	doubtMoment  = "the VMs could not be given one moment"
 	doubtOutside = "the copies have tried to reach machines outside the trial"
+	doubtNAT     = "the trial has no NAT for its private guests"
 	doubtLive    = "the VM itself is not known to have passed it at that moment"
 	doubtReach   = "the trial can't make this check as the servers do"
 )
@@ -133,7 +134,7 @@ func (c *checkTrial) examine(ctx context.Context, n *isolated.Network, conn net.
 	for i, err := range async.Map(checks, func(check vmspec.ServiceCheck) error { return c.repeat(ctx, guest, check) }) {
 		outcome := client.TrialCheck{Name: checks[i].Name}
 		if err != nil {
-			outcome.Error, outcome.Doubt = fmt.Sprintf("%.200s", err), c.doubt(checks[i], err, len(n.Unreached()) > 0)
+			outcome.Error, outcome.Doubt = fmt.Sprintf("%.200s", err), c.doubt(checks[i], err, n)
 		}
 		result.Checks = append(result.Checks, outcome)
 	}
@@ -142,7 +143,7 @@ func (c *checkTrial) examine(ctx context.Context, n *isolated.Network, conn net.
 }
 
 // doubt says why a failure may be the trial's fault, or returns nothing.
-func (c *checkTrial) doubt(check vmspec.ServiceCheck, err error, missedOutside bool) string {
+func (c *checkTrial) doubt(check vmspec.ServiceCheck, err error, n *isolated.Network) string {
 	switch {
 	case errors.As(err, new(impossibleError)), errors.Is(err, servicecheck.ErrNotStarted):
 		return doubtReach
@@ -150,8 +151,10 @@ func (c *checkTrial) doubt(check vmspec.ServiceCheck, err error, missedOutside b
 		return doubtLive
 	case c.lacks != "":
 		return c.lacks
-	case missedOutside:
+	case len(n.Unreached()) > 0:
 		return doubtOutside
+	case n.LacksNAT():
+		return doubtNAT
 	case check.Protocol == vmspec.DNS: // it was asked only over TCP
 		return doubtReach
 	}
