@@ -2243,6 +2243,40 @@ paths:
       tags:
         - archives
       x-role: admin
+  /v1/vms/{name}/archive/trial:
+    get:
+      description: As for a search, but the first line comes when all copies run,
+        and may have `warnings`. A channel of the type `member`, with the name of
+        a VM as its data, leads to its copy.
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - $ref: '#/components/parameters/archive'
+        - $ref: '#/components/parameters/branch'
+        - $ref: '#/components/parameters/asOf'
+        - description: The default is the latest moment.
+          in: query
+          name: time
+          schema:
+            format: date-time
+            type: string
+        - description: Another VM, as NAME or NAME=BRANCH. It may be repeated.
+          in: query
+          name: with
+          schema:
+            type: string
+      responses:
+        "101":
+          description: The connection of the trial
+        default:
+          $ref: '#/components/responses/Problem'
+      summary: Run copies of several VMs that reach only each other
+      tags:
+        - archives
+      x-role: admin
   /v1/vms/{name}/archive/verify:
     post:
       parameters:

@@ -62,6 +62,7 @@
         "resumes": {"type":"boolean","description":"the VM has its memory"}
         "started": {"type":"boolean"}
         "unread": {"type":"boolean","description":"the blocks that the guest has not changed were neither read nor written"}
+        "trial": {"$ref":"#/components/schemas/Trial","description":"of a verification, unless the VM was off"}
         "warnings": {"items":{"type":"string"},"type":"array"}
         "error": {"type":"string"}
     ArchiveRequest:
@@ -86,7 +87,7 @@
       description: "ArchiveRisk is something about a VM's archive that needs attention."
       required: ["kind","text"]
       properties:
-        "kind": {"type":"string","enum":["damage","second-writer","wrong-clock","unready-host","lost-moments"]}
+        "kind": {"type":"string","enum":["damage","second-writer","wrong-clock","unready-host","lost-moments","failed-checks"]}
         "text": {"type":"string"}
     ArchiveStatus:
       type: object
@@ -1322,6 +1323,22 @@
         "no_console": {"type":"boolean","description":"Forbids an operator to open consoles and screens, record VMs, attach disks from stores, move disks to stores and change the boot order."}
         "vms": {"items":{"type":"string"},"type":"array","description":"limits the token to the VMs whose names match a pattern, in which * stands for any characters"}
         "images": {"items":{"type":"string"},"type":"array","description":"patterns of the images from which a limited token may create VMs, besides those that match vms"}
+    Trial:
+      type: object
+      description: "Trial says how a VM's copy has done, when a verification started it with the VMs that it talks to."
+      required: ["partners"]
+      properties:
+        "partners": {"type":"integer","description":"how many other VMs have run"}
+        "error": {"type":"string","description":"why the copy did not run"}
+        "checks": {"items":{"$ref":"#/components/schemas/TrialCheck"},"type":"array"}
+    TrialCheck:
+      type: object
+      description: "TrialCheck is the outcome of one of a VM's checks in a Trial."
+      required: ["name"]
+      properties:
+        "name": {"type":"string"}
+        "error": {"type":"string","description":"empty if it has passed"}
+        "doubt": {"type":"string","description":"why the failure may be the trial's fault, so that it raises no alarm"}
     VM:
       type: object
       description: "VMInfo is a VM for people."
@@ -1344,6 +1361,7 @@
         "requests": {"items":{"type":"string"},"type":"array","description":"digests of the latest requests that had an Idempotency-Key"}
         "former_snapshots": {"items":{"type":"string"},"type":"array","description":"that earlier VMs of this name had left when it was created"}
         "succession": {"$ref":"#/components/schemas/Succession"}
+        "trial": {"type":"boolean","description":"Trial says that it was made from another VM's archive, and was not connected to a network of other VMs. It raises no alarm, unless it gets a backup, an archive or a check."}
         "spec": {"$ref":"#/components/schemas/Spec"}
         "protected": {"type":"boolean"}
         "status": {"type":"string","description":"`protected`, or `not protected: ` and the reason"}
