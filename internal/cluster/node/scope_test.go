@@ -65,6 +65,9 @@ func (b *tenantBed) ask(ctx context.Context, request, body, key string) (status 
 	r, w := httptest.NewRequestWithContext(ctx, method, "/v1"+path, strings.NewReader(body)), httptest.NewRecorder()
 	r.Header.Set("Authorization", "Bearer "+b.token)
 	r.Header.Set(client.IdempotencyKey, key)
+	if strings.Contains(path, "/trial?") {
+		r.Header.Set("Upgrade", client.ConsoleProtocol)
+	}
 	b.server.ServeHTTP(w, r)
 	return w.Code, w.Body.String()
 }
@@ -87,6 +90,11 @@ func TestLimitedToken(t *testing.T) {
 	t.Parallel()
 	b := newTenantBed(t)
 	t.Run("routes", func(*testing.T) { b.otherRoutesAreClosed() })
+	t.Run("trials", func(*testing.T) {
+		for _, other := range []string{"secret", "unknown"} {
+			b.expect("GET /vms/plant-1/archive/trial?with="+other, "", http.StatusForbidden, "open "+other)
+		}
+	})
 	t.Run("requests", func(*testing.T) { b.requestsStayInScope() })
 	t.Run("lists", func(*testing.T) { b.listsAreNarrowed() })
 	t.Run("mutes", func(*testing.T) { b.mutesStayInScope() })

@@ -57,6 +57,7 @@ func (g *Guest) Serve(client, network net.Conn, m *machine.Machine, disks [event
 	if g.harness, err = attach(network, cards, g.past, g.Waker.Wake); err != nil {
 		return err
 	}
+	defer g.harness.neighbour.Close()
 	devices, hello := world.Devices{Disks: disks}, greeting{Address: g.harness.address()}
 	for _, c := range g.harness.cables {
 		devices.Networks[c.slot] = c

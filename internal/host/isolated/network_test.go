@@ -64,6 +64,7 @@ func start(t *testing.T, guests ...*station) testSite {
 				t.Error(err)
 			} else {
 				g.cable = h.cables[0]
+				t.Cleanup(h.neighbour.Close)
 			}
 		})
 	}

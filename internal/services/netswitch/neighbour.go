@@ -72,3 +72,6 @@ func (n *Neighbour) Answer(frame []byte) []byte {
 	}
 	return nil
 }
+
+// Close ends its connections.
+func (n *Neighbour) Close() { n.stack.Destroy() }

@@ -5,6 +5,7 @@ package archives
 import (
 	"testing"
 
+	"tandem/client"
 	"tandem/internal/cluster/servicecheck"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/isolated"
@@ -31,5 +32,13 @@ func TestDoubts(t *testing.T) {
 		if got := trial.doubt(vmspec.ServiceCheck{Protocol: c.protocol}, c.err, isolated.NewNetwork(nil)); got != c.want {
 			t.Errorf("%+v: the doubt is %q", c, got)
 		}
+	}
+}
+
+// A verification for a limited token does not even look at the history of another VM.
+func TestPartnerOutOfScope(t *testing.T) {
+	c := checkTrial{scope: client.Scope{VMs: []string{"web"}}} // it can open nothing
+	if doubt := c.add(t.Context(), "db"); doubt != doubtScope || len(c.vms) > 0 {
+		t.Errorf("the doubt is %q", doubt)
 	}
 }
