@@ -54,8 +54,9 @@ type PlannedVM struct {
 	Why    string     `json:"why,omitempty"` // it is left out, or stays off
 
 	Moment     Moment   `json:"moment,omitzero"`
-	Partners   []string `json:"partners,omitempty"` // the VMs of the plan with which it has exchanged packets
-	Host       string   `json:"host,omitempty"`     // on which it is made
+	Partners   []string `json:"partners,omitempty"`    // the VMs of the plan with which it has exchanged packets
+	LeftBehind []string `json:"left_behind,omitempty"` // its partners that the plan does not take
+	Host       string   `json:"host,omitempty"`        // on which it is made
 	Networks   []string `json:"networks,omitempty"`
 	StartOrder int      `json:"start_order,omitempty"`
 	Start      bool     `json:"start,omitempty"`

@@ -875,6 +875,7 @@
         "why": {"type":"string","description":"it is left out, or stays off"}
         "moment": {"$ref":"#/components/schemas/Moment"}
         "partners": {"items":{"type":"string"},"type":"array","description":"the VMs of the plan with which it has exchanged packets"}
+        "left_behind": {"items":{"type":"string"},"type":"array","description":"its partners that the plan does not take"}
         "host": {"type":"string","description":"on which it is made"}
         "networks": {"items":{"type":"string"},"type":"array"}
         "start_order": {"type":"integer"}

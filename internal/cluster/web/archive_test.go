@@ -13,6 +13,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/condition"
 )
 
 func (f *fake) archiveRoutes() []api.Route {
@@ -31,10 +32,17 @@ func (f *fake) archiveRoutes() []api.Route {
 			{From: ago(600), Until: ago(600), Branch: "1"}, {From: ago(400), Until: ago(100), Branch: "1"}, {From: ago(120), Until: ago(0), Branch: "2"}},
 			Branches: []client.Branch{{ID: "1", Hosts: []string{"<i>old</i>"}, Created: ago(700)}, {ID: "2", Own: true}}, Objects: 21000, Bytes: 3 << 30})},
 		{Pattern: "POST /v1/vms/{name}/rewind", Role: client.Admin, Do: answer(client.ArchiveJob{ID: "1", VM: "web-before", Phase: client.JobReading})},
+		{Pattern: "POST /v1/rewinds/plan", Role: client.Admin, Do: api.WithBody(planChain)},
+		{Pattern: "POST /v1/rewinds", Role: client.Admin, Do: answer(client.GroupPlan{})},
 		{Pattern: "GET /v1/vms/{name}/archive/jobs/{id}", Role: client.View, Do: answer(client.ArchiveJob{ID: "1", Phase: client.JobDone})},
 		{Pattern: "GET /v1/vms/{name}/archive/listing", Role: client.Admin, Do: f.listing},
 		{Pattern: "POST /v1/vms/{name}/archive/put-back", Role: client.Operate, Do: api.WithBody(f.putBack)},
 	}
+}
+
+// planChain plans for three VMs, each of which has talked only to the next.
+func planChain(_ context.Context, q client.GroupRequest) (client.GroupPlan, error) {
+	return client.GroupPlan{VMs: []client.PlannedVM{{LeftBehind: [][]string{{"<b>app"}, {"db"}, nil}[len(q.VMs)-1]}}}, nil
 }
 
 func (f *fake) listing(r *http.Request) (any, error) {
@@ -137,10 +145,25 @@ func archived(t *testing.T, b *browser) {
 	b.click("#rewind-as")
 	b.click("#ask-yes")
 	b.shows("#toasts", "web-before is as web was at")
+	b.click("#rewind")
+	b.shows("dialog", "it has talked to <b>app, db")
+	b.shot("archive-rewind")
+	b.click("#ask-yes")
+	b.until("!document.querySelector('dialog')")
+	f.mu.Lock()
+	f.vms[0]["power"], f.vms[0]["conditions"] = false, client.Conditions{{Kind: condition.Replaced, Evidence: "it was restored elsewhere"}}
+	f.hub.Publish("vm", f.vms[0])
+	f.mu.Unlock()
+	b.click("#do-start")
+	b.shows("dialog", "it was restored elsewhere")
+	b.click("#ask-yes")
+	b.shows("#toasts", "web is being started")
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	nearest := f.began.Add(-600 * time.Minute).UTC().Format("2006-01-02T15:04:05.000Z")
-	if want := []string{`PATCH /v1/vms/web {"settings":{"archive":"offsite"}}`, `POST /v1/vms/web/rewind {"time":"` + nearest + `","branch":"1","start":true,"as":"web-before"}`}; !slices.Equal(f.asked, want) {
+	if want := []string{`PATCH /v1/vms/web {"settings":{"archive":"offsite"}}`, `POST /v1/vms/web/rewind {"time":"` + nearest + `","branch":"1","start":true,"as":"web-before"}`,
+		`POST /v1/rewinds {"time":"` + nearest + `","start":true,"vms":[{"name":"web","branch":"1"},{"name":"<b>app"},{"name":"db"}],"yes":true,"boot":false}`,
+		`PATCH /v1/vms/web {"power":true,"force":true}`}; !slices.Equal(f.asked, want) {
 		t.Errorf("the page asked for\n%s\ninstead of\n%s", strings.Join(f.asked, "\n"), strings.Join(want, "\n"))
 	}
 }

@@ -148,7 +148,7 @@ func TestSiteLoss(t *testing.T) {
 	a.Until("a notification", 3*time.Minute, func() bool { return len(inbox.All()) > told })
 	t.Logf("%+v", inbox.All()[told:])
 	out, said, code := a.Try("a", restore...)
-	if t.Log(out, said); code != 0 || strings.Count(out, string(client.PlanTakeBack)) != 2 || number(a.db()) != 1000000 {
+	if t.Log(out, said); code != 0 || strings.Contains(said, "may still be running") || strings.Count(out, string(client.PlanTakeBack)) != 2 || number(a.db()) != 1000000 {
 		a.Fatalf("the work has not come back: %s%s", out, said)
 	}
 	a.archived()

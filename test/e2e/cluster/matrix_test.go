@@ -23,12 +23,15 @@ import (
 const (
 	powerLoss = "power"    // of the primary's server
 	outlived  = "outlived" // a backup's server is cut off from the cluster, and all other machines fail later
+	rewound   = "rewind"
+	restored  = "restore" // from its archive, after it was deleted
+	cloned    = "clone"
 )
 
-var realPlan = matrix.Plan{Mishaps: []string{powerLoss, outlived}, Gaps: []matrix.Gap{
+var realPlan = matrix.Plan{Mishaps: []string{powerLoss, outlived, rewound, restored, cloned}, Gaps: []matrix.Gap{
 	{Disks: []volume.Kind{volume.KindDevice}, Why: "persistent reservations need a SCSI target, which only the trial shared-disk has"},
 	{Cards: []nic.Kind{nic.KindNone}, Why: "no client could check its writes"},
-	{Cards: []nic.Kind{nic.KindPrivate}, Why: "its clients are other guests, and TestPrivateCard in test/e2e/routed has one"},
+	{Cards: []nic.Kind{nic.KindPrivate}, Why: "its clients are other guests, and TestPrivateCard and TestSiteLoss have some"},
 	{Mishaps: []string{outlived}, Backups: []int{0}, Why: "it has no backup"},
 	{Mishaps: []string{outlived}, Disks: []volume.Kind{volume.KindReplicated}, Shapes: []registry.Shape{registry.Witnessed, registry.Several},
 		Why: "a backup that is cut off from a majority can't know whether its primary has continued, so the operator accepts that loss"},
@@ -52,31 +55,74 @@ func TestMatrix(t *testing.T) {
 		t.Parallel()
 		s := newRealSetup(t, c.Setup)
 		s.awaitBackups()
-		v := s.VM("a", "db")
-		lost := []string{v.Primary.Node}
-		if s.count(); c.Mishap == outlived {
-			last := v.Backup.Node
-			s.Batch(lab.World, "link set cluster-"+last+" down")
-			s.count()
-			time.Sleep(30 * time.Second)
-			s.count()
-			lost = slices.DeleteFunc(slices.Clone(s.Members), func(m string) bool { return m == last })
-			s.lose(lost)
-			s.Batch(lab.World, "link set cluster-"+last+" up")
-		} else {
-			s.lose(lost)
-		}
-		s.confirm(lost)
-		if hasDisk := c.Disk != volume.KindReplicated; c.Shape != registry.Single && (hasDisk || c.Mishap == powerLoss && c.Backups > 0) {
-			s.count()
-		}
-		for _, m := range lost {
-			s.Batch(lab.World, "link set cluster-"+m+" up")
-			s.setPower(m, true)
+		switch s.count(); c.Mishap {
+		case rewound, restored:
+			s.goBack(c.Mishap)
+		case cloned:
+			s.clone()
+		default:
+			s.loseMachines(c.Mishap)
 		}
 		s.count()
 		s.awaitBackups()
 	})
+}
+
+func (s *realSetup) loseMachines(mishap string) {
+	v := s.VM("a", "db")
+	lost := []string{v.Primary.Node}
+	if mishap == outlived {
+		last := v.Backup.Node
+		s.Batch(lab.World, "link set cluster-"+last+" down")
+		s.count()
+		time.Sleep(30 * time.Second)
+		s.count()
+		lost = slices.DeleteFunc(slices.Clone(s.Members), func(m string) bool { return m == last })
+		s.lose(lost)
+		s.Batch(lab.World, "link set cluster-"+last+" up")
+	} else {
+		s.lose(lost)
+	}
+	s.confirm(lost)
+	if hasDisk := s.Disk != volume.KindReplicated; s.Shape != registry.Single && (hasDisk || mishap == powerLoss && s.Backups > 0) {
+		s.count()
+	}
+	for _, m := range lost {
+		s.Batch(lab.World, "link set cluster-"+m+" up")
+		s.setPower(m, true)
+	}
+}
+
+// goBack returns the VM to a moment between two counts.
+func (s *realSetup) goBack(mishap string) {
+	s.AddArchive(s.Path("vault"))
+	s.Ask("a", "set", "db", "--archive", "offsite")
+	s.Archived("a", "db", time.Now())
+	s.count()
+	time.Sleep(200 * time.Millisecond)
+	moment, acked := lab.TimeArgument(time.Now()), s.acked
+	time.Sleep(200 * time.Millisecond)
+	s.count()
+	if s.Archived("a", "db", time.Now()); mishap == rewound {
+		s.Ask("a", "rewind", "db", "--to", moment, "--yes")
+	} else {
+		s.Ask("a", "stop", "db", "--yes")
+		s.Ask("a", "delete", "db", "--yes")
+		s.Ask("a", "archive", "restore", "offsite", "db", "--to", moment, "--start")
+	}
+	if s.acked = acked; s.Count("a", "db", "redis-cli get n") != acked {
+		s.Fatalf("the VM does not have the %d writes of its moment", acked)
+	}
+}
+
+// clone starts a second VM that has all writes, and leaves the clients to the first.
+func (s *realSetup) clone() {
+	s.Ask("a", "clone", "db", "twin", "--start", "--ft=false")
+	s.Console("a", "twin").Expect(lab.Ready)
+	acked := s.acked
+	if s.count(); s.Count("a", "twin", "until redis-cli get n 2>/dev/null | grep '^[0-9]'; do sleep 1; done") != acked {
+		s.Fatalf("the clone does not have the %d writes that were made before it", acked)
+	}
 }
 
 func newRealSetup(t *testing.T, setup matrix.Setup) *realSetup {

@@ -60,6 +60,32 @@ func goesBack(b *taskLab, done bool) {
 	}
 }
 
+// withPartner first makes the VM new, which has an archive. At the moment in the command, it and db held their past.
+func withPartner(command string) func(*taskLab) string {
+	return func(b *taskLab) string {
+		b.Ask("a", "create", "new", "--image", b.image, "--memory", "256M", "--disk", "replicated", "--disk", "replicated,size=16M", "--host", "b",
+			"--archive", "offsite", "--archive-verify", "0", "--start")
+		b.Must(b.Login("a", "new").Cmd.Process.Kill())
+		holdBoth := func(digit int) {
+			for _, vm := range []string{"db", "new"} {
+				b.number(vm, holdCommand(digit))
+				b.Archived("w", vm, time.Now())
+			}
+		}
+		holdBoth(1)
+		moment := lab.TimeArgument(time.Now())
+		time.Sleep(200 * time.Millisecond)
+		holdBoth(2)
+		return strings.NewReplacer("MOMENT", moment, "VAULT", b.Path("vault")).Replace(command)
+	}
+}
+
+func bothOrNone(b *taskLab, done bool) {
+	b.holds("new", map[bool]int{true: past, false: present}[done])
+	b.destroy("new")
+	goesBack(b, done)
+}
+
 func changesNothing(*taskLab, bool) {}
 
 func (b *taskLab) asTold(done, is bool, what string) {
@@ -89,6 +115,20 @@ var taskCases = []taskCase{
 	{client.TaskRestore, "resume", always("snapshot restore db SNAPSHOT --yes --resume"), goesBack},
 	{client.TaskRewind, "itself", always("rewind db --to MOMENT --yes"), goesBack},
 	{client.TaskRewind, "second", always("rewind db --to MOMENT --as new"), makesVM(past)},
+	{client.TaskGroupRewind, "both", withPartner("rewind db new --to MOMENT --yes"), bothOrNone},
+	{client.TaskRewind, "part", withPartner("rewind db new --to MOMENT --yes"), bothOrNone},
+	{client.TaskGroupRewind, "restore", func(b *taskLab) string {
+		command := withPartner("archive restore VAULT db new --to MOMENT --start --yes")(b)
+		b.destroy("new")
+		return command
+	}, func(b *taskLab, done bool) {
+		if done {
+			b.holds("new", past)
+		}
+		if b.VM("w", "new").Name != "" { // what has arrived stays, so that the next run can go on
+			b.destroy("new")
+		}
+	}},
 	{client.TaskArchiveVerify, "moment", always("archive verify db --at MOMENT"), changesNothing},
 	{client.TaskArchiveFetch, "file", always("archive fetch db /digit --at MOMENT"), changesNothing},
 	{client.TaskPutBack, "file", func(b *taskLab) string {

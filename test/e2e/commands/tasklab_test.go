@@ -55,8 +55,10 @@ func newTaskLab(t *testing.T) *taskLab {
 func (b *taskLab) daemon() *client.Client { return client.NewClient(b.Path(lab.Witness, "run")) }
 
 // hold puts a digit into the memory of db and onto its disks.
-func (b *taskLab) hold(digit int) {
-	b.number("db", fmt.Sprintf("echo %d | tee /dev/digit /digit /dev/vdb; sync", digit))
+func (b *taskLab) hold(digit int) { b.number("db", holdCommand(digit)) }
+
+func holdCommand(digit int) string {
+	return fmt.Sprintf("echo %d | tee /dev/digit /digit /dev/vdb; sync", digit)
 }
 
 // holds checks what a running guest has, past its caches.

@@ -320,9 +320,8 @@ func (p *groupPlanner) planWork(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		partners = slices.DeleteFunc(partners, func(name string) bool { return !p.leavesBehind(name) })
-		if len(partners) > 0 {
-			p.plan.Conflicts = append(p.plan.Conflicts, fmt.Sprintf("%s has talked to %s, which would not go back with it", c.Name, listOf(partners)))
+		if c.LeftBehind = slices.DeleteFunc(partners, func(name string) bool { return !p.leavesBehind(name) }); len(c.LeftBehind) > 0 {
+			p.plan.Conflicts = append(p.plan.Conflicts, fmt.Sprintf("%s has talked to %s, which would not go back with it", c.Name, listOf(c.LeftBehind)))
 		}
 		v, _ := p.s.VM(c.Name)
 		if was := v.Succession.Restored; c.Action == client.PlanContinue && len(c.Partners) > 0 && (was.Branch != c.Moment.Branch || was.Entry != c.Moment.Entry) {

@@ -262,8 +262,8 @@ func (w *rewinding) makeSnapshot(ctx context.Context, r *tasks.Run) error {
 		if err != nil {
 			return explain(err)
 		}
-		if (w.Request.As == w.Of || w.TakesBack) && (!result.Off || !w.Request.Time.IsZero()) {
-			w.checkOriginal(ctx, r)
+		if w.Request.As == w.Of || w.TakesBack {
+			w.checkOriginal(ctx, r, result.Off)
 		}
 		w.Result.Checks, w.Result.Resumes, w.Result.Started = result.Checks, !w.Request.Boot && !result.Off, w.Request.Start
 		r.SetResult(w.Result)
@@ -305,11 +305,11 @@ func (w *rewinding) awaitPresent(ctx context.Context) error {
 const aliveTime = 2 * time.Minute
 
 // checkOriginal warns if the VM that wrote the history may still run. If that VM certainly runs, the new VM is started only with --yes.
-func (w *rewinding) checkOriginal(ctx context.Context, r *tasks.Run) {
+func (w *rewinding) checkOriginal(ctx context.Context, r *tasks.Run, wasOff bool) {
 	vm := w.source.vm
 	latest, err := w.source.LastWritten(ctx, archive.MillisOf(time.Now().Add(-2*aliveTime)))
 	switch age := time.Since(archive.TimeOf(latest)); {
-	case err != nil || age > aliveTime:
+	case err != nil || age > aliveTime || wasOff && latest <= w.moment.Time:
 	case latest > archive.MillisOf(r.Task().Began) && !w.Request.Yes:
 		w.Request.Start = false
 		r.Warn("the original %s is still running, because it has written to the archive during this restore, so the new one is not started: "+

@@ -60,7 +60,8 @@ func (rn *Runner) takeUp(s *registry.Snapshot, t registry.Task, now time.Time) (
 	t.Committed = t.Committed || parent.Committed // the other parts go on, so this one must too
 	gone := !member || h.Dead != ""
 	canExpire := !t.Committed && (!portable || rn.kinds[t.Kind].Expires)
-	expired := canExpire && (late || t.Restarts >= MaxRestarts)
+	_, waits := s.FindTask(func(part registry.Task) bool { return part.Parent == t.ID }) // its parts count their own restarts
+	expired := canExpire && (late || t.Restarts >= MaxRestarts && !waits)
 	mayBeAccepting := t.Step == "" && h.Witness // A witness has no heartbeat, so it looks down while it accepts a request.
 	switch {
 	case t.Generation != s.Identity.Generation: // The task may have ended long ago, so even undoing it could destroy data.

@@ -90,6 +90,13 @@ export function button(id, label, role, act, props = {}) {
 
 const change = (v, q, what) => run(what, "PATCH", vmPath(v.name), q);
 
+// start asks first if another site has replaced the VM.
+async function start(v) {
+  const replaced = v.conditions?.find((c) => c.kind === "replaced");
+  if (replaced && !(await confirm({ title: `Start the outdated ${v.name}?`, bad: true, yes: "Serve the old data", text: [`Another site has replaced this VM: ${replaced.evidence}.`, replaced.remedy] }))) return;
+  change(v, { power: true, ...(replaced && { force: true }) }, `${v.name} is being started`);
+}
+
 async function stop(v) {
   if (await confirm({ title: `Stop ${v.name}?`, bad: true, yes: "Stop the VM",
     text: ["The VM is powered off immediately, as in a power cut. Data that the guest has not written to disk is lost.", "To let the guest stop cleanly, use Shut down instead."] }))
@@ -175,7 +182,7 @@ export function vmActions(v, clone) {
   const list = [
     v.power && v.primary?.state !== "powered off"
       ? button("do-stop", "Stop", "operate", () => stop(v), { class: "hurts" })
-      : button("do-start", "Start", "operate", () => change(v, { power: true }, `${v.name} is being started`), { class: "main" }),
+      : button("do-start", "Start", "operate", () => start(v), { class: "main" }),
     running && v.power && button("do-shutdown", "Shut down", "operate", () => shutdown(v), { class: "hurts" }),
     running && button("do-reset", "Reset", "operate", () => reset(v), { class: "hurts" }),
     v.ft ? button("do-ft", "Disable FT", "operate", () => unprotect(v), { class: "hurts" })

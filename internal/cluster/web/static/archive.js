@@ -95,15 +95,38 @@ export function archiveCard(name, past) {
     timeline.refresh();
   }
 
-  const rewind = (itself) => (t) => confirm({ title: itself ? `Rewind ${name} to ${when(t)}?` : `A second VM, as ${name} was at ${when(t)}`, bad: itself, yes: itself ? "Stop the VM and rewind" : "Create",
-    text: [itself ? "The VM is stopped, and continues from that moment. The archive keeps what it has done since, so another rewind can take this one back."
-      : `The new VM has no network, and ${name} is not touched.`],
-    fields: [!itself && h("label", {}, "Name", h("input", { name: "as", id: "ask-as", required: true, value: name + "-before" })),
-      h("label", { class: "check" }, h("input", { type: "checkbox", name: "boot", id: "ask-boot" }), "boot from the disks, instead of continuing with the memory"),
-      itself && h("label", { class: "check" }, h("input", { type: "checkbox", name: "discard", id: "ask-discard" }), "even if the archive lacks the present state, which is then lost")].filter(Boolean),
-    async act(q) {
-      follow(await ask("POST", vmPath(name, "/rewind"), { ...moment(t), start: true, ...(itself ? { yes: true } : { as: q.as }), ...(q.boot && { boot: true }), ...(q.discard && { discard_present: true }) }), `${q.as || name} is as ${name} was at ${when(t)}`);
-    } });
+  const tick = (id, label, checked) => h("label", { class: "check" }, h("input", { type: "checkbox", name: id, id: "ask-" + id, checked }), label);
+  const bootField = () => tick("boot", "boot from the disks, instead of continuing with the memory");
+  const rewindAlone = async (t, q, more) =>
+    void follow(await ask("POST", vmPath(name, "/rewind"), { ...moment(t), start: true, ...more, ...(q.boot && { boot: true }) }), `${q.as || name} is as ${name} was at ${when(t)}`);
+
+  const rewindAs = (t) => confirm({ title: `A second VM, as ${name} was at ${when(t)}`, yes: "Create", text: [`The new VM has no network, and ${name} is not touched.`],
+    fields: [h("label", {}, "Name", h("input", { name: "as", id: "ask-as", required: true, value: name + "-before" })), bootField()], act: (q) => rewindAlone(t, q, { as: q.as }) });
+
+  const groupOf = (t, partners) => ({ time: t.toISOString(), start: true, vms: [{ name, branch: moment(t).branch }, ...partners.map((p) => ({ name: p }))] });
+
+  // findPartners returns the VMs that must go back with this one, with their own partners too. Its text says what is known beyond that.
+  async function findPartners(t, partners = []) {
+    try {
+      const plan = await ask("POST", "/rewinds/plan", groupOf(t, partners));
+      const more = new Set(plan.vms.flatMap((v) => v.left_behind || []));
+      return more.size ? await findPartners(t, [...partners, ...more]) : { partners, text: [...(plan.conflicts || []), ...(plan.warnings || [])] };
+    } catch (e) {
+      return { partners, text: [`VMs that it has talked to may disagree with it afterwards, because no plan could be made for them: ${e.message}`] };
+    }
+  }
+
+  async function rewind(t) {
+    const { partners, text } = await findPartners(t), others = partners.join(", ");
+    await confirm({ title: `Rewind ${name} to ${when(t)}?`, bad: true, yes: "Stop and rewind",
+      text: ["The VM is stopped, and continues from that moment. The archive keeps what it has done since, so another rewind can take this one back.",
+        ...(others ? [`Since then it has talked to ${others}. If it goes back alone, they may disagree about what has happened.`] : []), ...text],
+      fields: [others && tick("partners", `rewind ${others} too, to the same moment`, true), bootField(), tick("discard", "even if the archive lacks the present state, which is then lost")].filter(Boolean),
+      act(q) {
+        const sure = { yes: true, ...(q.discard && { discard_present: true }) };
+        return q.partners ? ask("POST", "/rewinds", { ...groupOf(t, partners), ...sure, boot: !!q.boot }) : rewindAlone(t, q, sure);
+      } });
+  }
 
   const record = (t) => confirm({ title: `A recording of ${name} from ${when(t)}`, yes: "Download", text: ["tandem replay FILE --gdb debugs it. It holds the guest's memory, with its keys and passwords."],
     fields: [h("label", {}, "Length in seconds", h("input", { type: "number", name: "length", id: "ask-length", min: 1, required: true, value: 10 }))],
@@ -129,8 +152,8 @@ export function archiveCard(name, past) {
     put(about, status(v), cost(history, v.archive?.traffic), v.archive && shown(timeline, () => null));
     axis.draw({ stretches, incidents: past.value?.incidents || [], chosen, foreign: !branch.hidden && !history.branches?.some((b) => b.own && b.id === branch.value) });
     tools.hidden = !any;
-    put(buttons, any && [button("rewind-as", "Second VM …", "admin", withMoment(rewind(false))), button("archive-file", "Browse files", "admin", withMoment(browse)),
-      v.spec.engine !== "kvm" && button("archive-record", "Recording …", "admin", withMoment(record)), button("rewind", "Rewind …", "admin", withMoment(rewind(true)), { class: "hurts" })]);
+    put(buttons, any && [button("rewind-as", "Second VM …", "admin", withMoment(rewindAs)), button("archive-file", "Browse files", "admin", withMoment(browse)),
+      v.spec.engine !== "kvm" && button("archive-record", "Recording …", "admin", withMoment(record)), button("rewind", "Rewind …", "admin", withMoment(rewind), { class: "hurts" })]);
   }
   return { element, draw, stop: () => (over = true) };
 }
