@@ -51,7 +51,7 @@ type GroupPlan struct {
 type PlannedVM struct {
 	Name   string     `json:"name"`
 	Action PlanAction `json:"action"`
-	Why    string     `json:"why,omitempty"` // it is left out, or stays off
+	Why    string     `json:"why,omitempty"` // it is left out, stays off, or serves late
 
 	Moment     Moment   `json:"moment,omitzero"`
 	Partners   []string `json:"partners,omitempty"`    // the VMs of the plan with which it has exchanged packets

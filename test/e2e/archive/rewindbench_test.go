@@ -24,9 +24,15 @@ import (
 // createWithData starts PostgreSQL's image as the VM db, with a second disk that is full. Each block of that has some random bytes.
 func createWithData(l *lab.Lab, img string, gib, random int, flags ...string) {
 	l.T.Helper()
-	l.Create("db", img, append(flags, "--disk", "replicated", "--disk", fmt.Sprintf("replicated,size=%dG", gib), "--memory", "384M", "--timeout", "3s", "--start=false")...)
-	id := strings.TrimPrefix(volume.Parse(l.VM("a", "db").Spec.Disks[1]).Address(), "replicated:")
-	file := lab.Must(os.OpenFile(lab.Must(filepath.Glob(l.Path("?/state/disks/db", id+".raw")))[0], os.O_WRONLY|os.O_SYNC, 0))
+	createFilled(l, "db", img, gib, random, append(flags, "--memory", "384M", "--timeout", "3s")...)
+}
+
+// createFilled is createWithData for any VM.
+func createFilled(l *lab.Lab, vm, img string, gib, random int, flags ...string) {
+	l.T.Helper()
+	l.Create(vm, img, append(flags, "--disk", "replicated", "--disk", fmt.Sprintf("replicated,size=%dG", max(gib, 1)), "--start=false")...)
+	id := strings.TrimPrefix(volume.Parse(l.VM("a", vm).Spec.Disks[1]).Address(), "replicated:")
+	file := lab.Must(os.OpenFile(lab.Must(filepath.Glob(l.Path("?/state/disks", vm, id+".raw")))[0], os.O_WRONLY|os.O_SYNC, 0))
 	defer file.Close()
 	part := bytes.Repeat([]byte("data"), 4<<20)
 	for range gib << 30 / len(part) {
@@ -35,7 +41,7 @@ func createWithData(l *lab.Lab, img string, gib, random int, flags ...string) {
 		}
 		lab.Must(file.Write(part))
 	}
-	l.Ask("a", "start", "db")
+	l.Ask("a", "start", vm)
 }
 
 // freeSpace returns that of a host's drive, in bytes.

@@ -117,7 +117,7 @@ func (s *realSetup) goBack(mishap string) {
 
 // clone starts a second VM that has all writes, and leaves the clients to the first.
 func (s *realSetup) clone() {
-	s.Ask("a", "clone", "db", "twin", "--start", "--ft=false")
+	s.Ask("a", "clone", "db", "twin", "--start", "--ft=false", "--disk", "replicated") // the lab's store can't create disks
 	s.Console("a", "twin").Expect(lab.Ready)
 	acked := s.acked
 	if s.count(); s.Count("a", "twin", "until redis-cli get n 2>/dev/null | grep '^[0-9]'; do sleep 1; done") != acked {

@@ -147,6 +147,10 @@ func (b *taskLab) interfere(c taskCase, fault func(breakpoint)) (done bool) {
 	b.awaitClean()
 	command := strings.Fields(c.begin(b))
 	t, out, said, code := b.runTask(c.kind, command, fault)
+	if t.Parent != "" { // a part shares the fate of the whole
+		b.Until("the end of the whole task", 5*time.Minute, func() bool { whole, _ := b.daemon().Task(b.T.Context(), t.Parent); return whole.Over() })
+		t = lab.Must(b.daemon().Task(b.T.Context(), t.Parent))
+	}
 	done = t.State == client.TaskDone
 	if c.kind == client.TaskArchiveFetch && code == 0 { // the file arrives before the phase ends, so a later fault costs only the task's record
 		if done = true; !strings.HasPrefix(out, fmt.Sprint(past%10)) {

@@ -7,8 +7,6 @@ package routed
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
-	"net"
 	"os"
 	"testing"
 	"time"
@@ -17,23 +15,11 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/tier"
-	"tandem/internal/cli/stage"
 	"tandem/test/lab"
 )
 
 // secretWord is in each statement that nginx sends to PostgreSQL, and in nothing that the client sends or gets in plain text.
 const secretWord = "ledger"
-
-// webGuest has an nginx that passes each TLS connection on to the database, in plain text.
-var webGuest = stage.Recipe{Name: "nginx-stream", Packages: []string{"nginx-light", "libnginx-mod-stream", "openssl"}, Size: 1 << 30, Prepare: `
-openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=web -keyout /root/key.pem -out /root/cert.pem
-cat >/root/pass.conf <<.
-load_module /usr/lib/nginx/modules/ngx_stream_module.so;
-pid /run/pass.pid;
-events {}
-stream { server { listen 443 ssl; ssl_certificate /root/cert.pem; ssl_certificate_key /root/key.pem;
-	proxy_pass db.internal:5432; proxy_timeout 1h; } }
-.`}
 
 // nginx in a public guest and PostgreSQL in a private one keep their connections, and those of the client, through a power cut of
 // each server. The router never sees a statement, and its capture would show one.
@@ -56,15 +42,15 @@ func survivePowerCuts(l *lab.Lab, leadNetwork func(), booted func(server string)
 	l.Network = "route:private"
 	l.Create("db", lab.Prepared(t, lab.PostgresGuest), "--disk", "replicated", "--memory", "512M", "--host", "a", "--service-port", "5432", "--allow", "tcp:5432,from=web")
 	l.Network = "route:" + failover4
-	l.Create("web", lab.Prepared(t, webGuest), "--disk", "replicated", "--host", "b", "--allow", "tcp:443")
+	l.Create("web", lab.Prepared(t, lab.WebGuest), "--disk", "replicated", "--host", "b", "--allow", "tcp:443")
 	leadNetwork()
 	l.Until("PostgreSQL answers", lab.BootTime, func() bool { return l.VM(lab.Witness, "db").GuestAnswers.Verdict == client.Yes })
 	l.Protected("web")
-	l.Console("a", "web").Succeeds("until getent hosts db.internal; do sleep 1; done && nginx -c /root/pass.conf")
+	l.Console("a", "web").Succeeds(lab.StartWeb)
 
 	sessions := make([]*pgx.Conn, 4)
 	for i := range sessions {
-		sessions[i] = connectThroughWeb(l)
+		sessions[i] = l.ConnectThroughWeb(failover4)
 	}
 	rows := 0
 	commit := func(when string) {
@@ -98,20 +84,6 @@ func survivePowerCuts(l *lab.Lab, leadNetwork func(), booted func(server string)
 	lab.Must(conn.Write([]byte(secretWord)))
 	l.Until("the capture shows plain text", time.Minute, func() bool { return bytes.Contains(captured(), []byte(secretWord)) })
 	conn.Close()
-}
-
-// connectThroughWeb opens a session of PostgreSQL inside a TLS connection to nginx.
-func connectThroughWeb(l *lab.Lab) (conn *pgx.Conn) {
-	cfg := lab.Must(pgx.ParseConfig("postgres://postgres:tandem@" + failover4 + ":443/postgres?sslmode=disable"))
-	cfg.DialFunc = func(_ context.Context, _, address string) (net.Conn, error) {
-		plain, err := l.DialFrom(lab.World, address)
-		if err != nil {
-			return nil, err
-		}
-		return tls.Client(plain, &tls.Config{InsecureSkipVerify: true}), nil //nolint:gosec // the guest has made its own certificate
-	}
-	l.Until("PostgreSQL answers through nginx", lab.BootTime, func() bool { conn, _ = pgx.ConnectConfig(l.T.Context(), cfg); return conn != nil })
-	return conn
 }
 
 // captureAtRouter records all packets of the world. The result returns them.

@@ -386,7 +386,9 @@ func (p *groupPlanner) planVM(ctx context.Context, c *candidate) error {
 		c.StartOrder, c.Networks = w.Definition.Spec.StartOrder, w.Definition.Spec.Networks()
 	}
 	if len(c.asked.Networks) > 0 {
-		c.Networks = c.asked.Networks
+		if c.Networks = c.asked.Networks; !p.Boot {
+			c.Why = "its memory has the old addresses, so the guest learns the new ones when it renews its lease, up to five minutes after its moment"
+		}
 	}
 	return nil
 }
