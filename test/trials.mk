@@ -445,6 +445,13 @@ archive: weed minio build ## PostgreSQL is archived to S3 among faults, and rewo
 	$(GO) test ./internal/services/archive -run TestRandomPruning -seeds 100
 	TANDEM_WEED=$(WEED) TANDEM_MINIO=$(MINIO) TANDEM_ROUNDS=$(N) $(E2E)/archive -run 'TestArchive(Trial|FollowsChanges|Theft)'
 
+#> waiting root program=weed N=6: all three machines under [nginx and PostgreSQL](../data/site-loss.md), whose servers' clocks differ
+site-loss: weed build ## a site with nginx and PostgreSQL is destroyed and restored N times; as root
+	TANDEM_WEED=$(WEED) TANDEM_ROUNDS=$(N) $(E2E)/archive -run TestSiteTrial
+
+bench-site-loss: weed build ## the time from a restore to the first answer and to the protection; as root
+	TANDEM_WEED=$(WEED) $(E2E)/archive -run TestMeasureSiteLoss
+
 bench-archive: weed build ## what an archive loses, costs and uploads, a rewind, and a disk of 2 TB; as root
 	TANDEM_WEED=$(WEED) $(E2E)/archive -run TestMeasureArchive
 
