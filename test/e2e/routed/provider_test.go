@@ -324,8 +324,8 @@ func TestArchiveOfRoutedVM(t *testing.T) {
 	at := lab.TimeArgument(then)
 
 	says(l, "archive open db --at "+at+" --port 6379 --command true")
-	l.Refused("a", "rewind db --to "+at+" --as past --network route:"+lab.LANGuest, "the VM db has the address")
-	says(l, "rewind db --to "+at+" --as past", unplugged)
+	l.Refused("a", "rewind db --to "+at+" --as past --yes --network route:"+lab.LANGuest, "the VM db has the address")
+	says(l, "rewind db --to "+at+" --as past", "without a network")
 	if got := lab.Must(db.Ask("EXISTS then later")); got != ":2" {
 		t.Errorf("beside its past, the VM has %s keys", got)
 	}
