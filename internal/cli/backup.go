@@ -50,8 +50,8 @@ func clusterBackup() *cobra.Command {
 	c.Long = "The file contains each VM's definition, placement rules, FT setting, schedules and record of\n" +
 		"outages, and the hashes of the API tokens. It contains no disks or snapshots. 'tandem cluster\n" +
 		"recover --from FILE' recreates the VMs in another cluster, with the disks that they had.\n\n" +
-		"With --key-file it also contains archives, fence devices, address agents, notification targets and secrets of checks,\n" +
-		"encrypted with that key. Keep a copy of the key outside the cluster."
+		"With --key-file it also contains the archives' keys, fence devices, address agents, notification\n" +
+		"targets and secrets of checks, encrypted with that key. Keep a copy of the key outside the cluster."
 	c.Flags().StringVar(&keyFile, "key-file", "", "include the secrets, encrypted with the key in this file, which is created if it does not exist")
 	return c
 }

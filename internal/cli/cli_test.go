@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"tandem/internal/base/bytesize"
 	"tandem/internal/host/codemem"
 	"tandem/internal/host/perfmap"
@@ -261,49 +259,6 @@ func TestHelp(t *testing.T) {
 	for _, c := range newRoot().Commands() {
 		if !c.Hidden && c.GroupID == "" && !slices.Contains([]string{"completion", "help", "man", "version"}, c.Name()) {
 			t.Errorf("tandem's help has %s in no group: see help.go", c.Name())
-		}
-	}
-}
-
-// visible are all commands that people see.
-func visible(c *cobra.Command) (list []*cobra.Command) {
-	if c.Hidden || c.Name() == "help" {
-		return nil
-	}
-	list = append(list, c)
-	for _, sub := range c.Commands() {
-		list = slices.Concat(list, visible(sub))
-	}
-	return list
-}
-
-// Every command that people see has examples, and each of them is a command with
-// flags that exist.
-func TestExamples(t *testing.T) {
-	for _, c := range visible(newRoot()) {
-		if c.HasParent() && c.Parent().Name() == "completion" {
-			continue // cobra's own, which say it in their description
-		}
-		if c.Example == "" {
-			t.Errorf("%s has no example: give it one, or add it to the table in help.go", c.CommandPath())
-		}
-		for line := range strings.Lines(c.Example) {
-			for part := range strings.SplitSeq(line, "&&") {
-				part, _, _ = strings.Cut(part, "|")
-				part, _, _ = strings.Cut(part, " > ")
-				part, _, _ = strings.Cut(part, " < ")
-				words := shellWord.FindAllString(part, -1)
-				if len(words) == 0 || words[0] != "tandem" {
-					continue
-				}
-				found, rest, err := newRoot().Find(words[1:])
-				if err == nil {
-					err = found.ParseFlags(rest)
-				}
-				if err != nil || !found.HasParent() {
-					t.Errorf("%s: %q: %v", c.CommandPath(), strings.TrimSpace(line), err)
-				}
-			}
 		}
 	}
 }

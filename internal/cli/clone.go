@@ -45,9 +45,9 @@ func cloneCommand() *cobra.Command {
 		"Change those things at its console, and then connect it with tandem set --network.\n\n" +
 		"The clone has its own MAC addresses. It gets neither a routed address of NAME nor a fixed address from\n" +
 		"its kernel command line; --append gives it one of its own."
-	c.Example = "  tandem clone web shop --start\n  tandem clone web test --snapshot 20261217-174512.123 --ft=false --network none\n  tandem clone web shop --disk nbd://10.0.0.6/shop"
+	c.Example = "  tandem clone web shop --start\n  tandem clone web test --snapshot 20261217-174512.123 --ft=false --network none\n  tandem clone web shop --disk " + onStore("10.0.0.6/shop")
 	f := c.Flags()
-	f.StringArrayVar(&disks, "disk", nil, "nbd:// address of a disk to create; give one for each copied disk, in order")
+	f.StringArrayVar(&disks, "disk", nil, "nbds:// or nbd:// address of a disk to create; give one for each copied disk, in order")
 	f.StringVar(&q.Snapshot, "snapshot", "", "copy the disks from this snapshot of the VM")
 	f.StringArrayVar(&q.Networks, "network", nil, "network of the clone, as for tandem create; may be repeated; default: none, or those of a template")
 	f.StringVar(&line, "append", "", "kernel command line of the clone; default: that of the original VM, without a fixed address")

@@ -4,10 +4,12 @@ package cli
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -97,7 +99,58 @@ func parse(line string) error {
 	if err != nil || c.Flags().Changed("help") {
 		return err
 	}
-	return c.ValidateArgs(c.Flags().Args())
+	return errors.Join(c.ValidateArgs(c.Flags().Args()), c.ValidateRequiredFlags(), c.ValidateFlagGroups())
+}
+
+// visible are all commands that people see.
+func visible(c *cobra.Command) (list []*cobra.Command) {
+	if c.Hidden || c.Name() == "help" {
+		return nil
+	}
+	list = append(list, c)
+	for _, sub := range c.Commands() {
+		list = slices.Concat(list, visible(sub))
+	}
+	return list
+}
+
+var (
+	commandStart = regexp.MustCompile(`(?:^ +|(?:&&|[|;]| --|sudo) +)tandem `)
+	// withoutTLS is the address of a store or a switch on another machine, which refuses such a client by default.
+	withoutTLS = regexp.MustCompile(`nbd://(?:10|192)\.|switch:(?:10|192)\.[\d.:]+(?:\s|$)`)
+)
+
+// Every command that people see has examples, and each command line of a help page would run.
+func TestExamples(t *testing.T) {
+	for _, c := range visible(newRoot()) {
+		if c.HasParent() && c.Parent().Name() == "completion" {
+			continue // cobra's own, which say it in their description
+		}
+		if !commandStart.MatchString(c.Example) {
+			t.Errorf("%s has no example: give it one, or add it to the table in help.go", c.CommandPath())
+		}
+		for line := range strings.SplitSeq(strings.ReplaceAll(c.Long+"\n"+c.Example, "\\\n", " "), "\n") {
+			if err := checkExample(line); err != nil {
+				t.Errorf("%s: %s: %v", c.CommandPath(), strings.TrimSpace(line), err)
+			}
+		}
+	}
+}
+
+// checkExample parses each tandem command in an indented line of a help page. Other lines are prose.
+func checkExample(line string) error {
+	if !strings.HasPrefix(line, " ") {
+		return nil
+	}
+	if withoutTLS.MatchString(line) {
+		return errors.New("a store or a switch refuses other machines without TLS")
+	}
+	for _, at := range commandStart.FindAllStringIndex(line, -1) {
+		if err := parse(line[at[1]:]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // The runbooks' commands would run, too.
@@ -122,6 +175,11 @@ func TestBadExamples(t *testing.T) {
 	for _, line := range []string{"ft status", "ft status db --wait soon", "list db", "run ./internal/cluster/web", "migrate db --to"} {
 		if parse(line) == nil {
 			t.Errorf("tandem %s passes", line)
+		}
+	}
+	for _, line := range []string{"  tandem stop db && tandem start", "  cat token | tandem cluster jion", "  tandem store list nbd://10.0.0.5"} {
+		if checkExample(line) == nil {
+			t.Errorf("%s passes", line)
 		}
 	}
 }

@@ -50,8 +50,8 @@ var examples = map[string]string{
 
 	"tandem cluster evacuate": "  tandem cluster evacuate a",
 	"tandem cluster restore":  "  tandem cluster restore a",
-	"tandem cluster recover":  "  tandem cluster recover --from cluster.json --start",
-	"tandem cluster backup":   "  tandem cluster backup cluster.json\n  tandem cluster backup - | ssh vault 'cat > cluster.json'",
+	"tandem cluster recover":  "  tandem cluster recover --from cluster.json --key-file cluster.key --start",
+	"tandem cluster backup":   "  tandem cluster backup cluster.json --key-file cluster.key\n  tandem cluster backup - --key-file cluster.key | ssh vault 'cat > cluster.json'",
 	"tandem cluster leave":    "  tandem cluster leave --yes",
 	"tandem cluster remove":   "  tandem cluster remove a",
 	"tandem cluster confirm":  "  tandem cluster confirm",
@@ -65,9 +65,9 @@ var examples = map[string]string{
 	"tandem notify remove": "  tandem notify remove ops",
 	"tandem notify test":   "  tandem notify test\n  tandem notify test ops",
 
-	"tandem create": "  tandem create db --image db --disk replicated --ft --start --network tap:db0,bridge=br0\n" +
+	"tandem create": "  tandem create db --image db --disk replicated --ft --start --network route:10.0.0.100\n" +
 		"  tandem create db --image db --disk replicated,size=20G --disk replicated,size=500G --ft --network tap:db0,bridge=br0\n" +
-		"  tandem create web --image web --disk nbd://10.0.0.9:10809/web --network switch:10.0.0.9:7077 --ft --start",
+		"  tandem create web --image web --disk " + onStore("10.0.0.5/web") + " --ft --network route:private",
 	"tandem set":        "  tandem set web --memory 2G --cpus 4\n  tandem set web --memory 2G && tandem shutdown web && tandem start web\n  tandem set web --service-port 5432\n  tandem set web --host-mmu=false",
 	"tandem start":      "  tandem start web\n  tandem start web --wait-port 6379\n  tandem start web --from-stale b",
 	"tandem stop":       "  tandem stop web",
@@ -86,9 +86,9 @@ var examples = map[string]string{
 	"tandem reset":             "  tandem reset web",
 	"tandem disk":              "  tandem disk resize web 0 20G",
 	"tandem memory":            "  tandem memory web 256M",
-	"tandem disk attach":       "  tandem disk attach web replicated,size=50G\n  tandem disk attach web nbd://10.0.0.5/data",
+	"tandem disk attach":       "  tandem disk attach web replicated,size=50G\n  tandem disk attach web " + onStore("10.0.0.5/data"),
 	"tandem disk detach":       "  tandem disk detach web 1",
-	"tandem disk move":         "  tandem disk move web 0 replicated\n  tandem disk move web 0 nbd://10.0.0.6/web\n  tandem disk move web --cancel",
+	"tandem disk move":         "  tandem disk move web 0 replicated\n  tandem disk move web 0 " + onStore("10.0.0.6/web") + "\n  tandem disk move web --cancel",
 	"tandem disk resize":       "  tandem disk resize web 0 20G",
 	"tandem snapshot":          "  tandem snapshot create web",
 	"tandem snapshot create":   "  tandem snapshot create web",
@@ -97,6 +97,11 @@ var examples = map[string]string{
 	"tandem shutdown":          "  tandem shutdown web --timeout 2m",
 	"tandem console":           "  tandem console web",
 	"tandem ssh":               "  tandem ssh web\n  tandem ssh ada@web df -h\n  rsync -e 'tandem ssh' notes.txt web:",
+}
+
+// onStore is an address for an example. It has TLS, because a store refuses other machines without that.
+func onStore(hostAndDisk string) string {
+	return "'nbds://" + hostAndDisk + "?tls-certificates=/etc/tandem/store-tls'"
 }
 
 // choices are the values that a flag may have, whichever command has it.

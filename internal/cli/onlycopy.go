@@ -23,7 +23,9 @@ func clusterRemove() *cobra.Command {
 				func() error { return a.client().ForceRemoveNode(ctx, list[0], false) })
 		})
 	c.Long = "The host must be offline. If it has the only copy of a disk or a snapshot, the command names that data\n" +
-		"and does nothing without --yes. To keep the data, evacuate the host while its daemon runs."
+		"and does nothing without --yes. To keep the data, evacuate the host while its daemon runs.\n\n" +
+		"Removing a host rotates the cluster's CA, so give the new ca.pem to the clients of the API, such as\n" +
+		"Prometheus, OpenTofu and browsers."
 	addAcceptLoss(c, &yes)
 	return c
 }

@@ -120,9 +120,9 @@ func attachCommand() *cobra.Command {
 		"both copies. The number of drives is fixed when the VM is created: see tandem create --drives. The\n" +
 		"VM may be running or off.\n\n" +
 		"DISK is replicated,size=SIZE for a new replicated disk, replicated:ID for one that was detached, or\n" +
-		"an nbd:// address. Attaching a replicated disk gives the VM a new backup, and the VM is unprotected\n" +
-		"for the seconds that this takes. With ',flush=one' after a replicated disk, its flushes do not wait for\n" +
-		"the backup's copy from the VM's next start on."
+		"the nbds:// or nbd:// address of a disk on a store. Attaching a replicated disk gives the VM a new\n" +
+		"backup, and the VM is unprotected for the seconds that this takes. With ',flush=one' after a replicated\n" +
+		"disk, its flushes do not wait for the backup's copy from the VM's next start on."
 	c.Flags().IntVar(&slot, "drive", -1, "number of the drive; without this flag, the first empty drive")
 	return c
 }

@@ -48,8 +48,9 @@ func sshCommand() *cobra.Command {
 			return s.run(ctx, list[0], list[1:])
 		})
 	c.Long = "VM is a VM of the cluster, or an image that tandem run is running on this host. No port forwarding\n" +
-		"is needed: the connection goes through the VM's switch and survives a failover. The command runs the\n" +
-		"host's ssh client, which finds its keys and options as usual. Put this command's flags before VM.\n\n" +
+		"is needed: tandem finds the guest's address and connects to it. If the VM has a firewall, a rule must\n" +
+		"admit that connection (tandem set --allow). The command runs the host's ssh client, which finds its\n" +
+		"keys and options as usual. Put this command's flags before VM.\n\n" +
 		"The guest needs an SSH server that accepts your key: see tandem image build --ssh-key."
 	f := c.Flags()
 	f.SetInterspersed(false) // what follows the VM is the guest's

@@ -144,7 +144,7 @@ func storeFreeCommand() *cobra.Command {
 			"copy of the old VM that returns later is fenced off.\n\n" +
 			"The store drops the connection of a VM whose host has been silent for 10 seconds. With --force it\n" +
 			"disconnects all clients immediately: a VM that is still running loses the disk, as in a power cut.",
-		Example: "  tandem store free nbd://10.0.0.5/web",
+		Example: "  tandem store free " + onStore("10.0.0.5/web"),
 		Args:    args(1, 1, "the nbd:// address of a disk"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !nbd.IsURL(args[0]) {
@@ -189,7 +189,7 @@ func storeFreeCommand() *cobra.Command {
 func storeCertsCommand() *cobra.Command {
 	var hosts []string
 	c := &cobra.Command{
-		Use:   "certs FOLDER --host NAME",
+		Use:   "certs DIR --host NAME",
 		Short: "Create TLS certificates for a store and its clients",
 		Long: "Creates a CA and two certificates, with the file names that QEMU, libnbd and nbdkit expect. The\n" +
 			"store needs ca-cert.pem, server-cert.pem and server-key.pem. A client needs ca-cert.pem,\n" +

@@ -73,7 +73,7 @@ func storeCreateCommand() *cobra.Command {
 	return aboutDisk("create DISK SIZE", "Create an empty disk in a running store",
 		"Creates NAME.raw in the store's --dir and serves it immediately.\nThe file takes up space only as it is written.\n"+
 			"tandem create NAME --disk DISK --disk-size SIZE does the same for a new VM.",
-		"  tandem store create nbd://10.0.0.5/data 20G\n  tandem disk attach web nbd://10.0.0.5/data", 2, 2, "the nbd:// address of the new disk, and its size",
+		"  tandem store create "+onStore("10.0.0.5/data")+" 20G\n  tandem disk attach web "+onStore("10.0.0.5/data"), 2, 2, "the nbd:// address of the new disk, and its size",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
 			n, err := sizeOf("SIZE", list[1])
 			if err != nil {
@@ -89,7 +89,7 @@ func storeCreateCommand() *cobra.Command {
 func storeResizeCommand() *cobra.Command {
 	return aboutDisk("resize DISK SIZE", "Grow a disk in a store",
 		"Use this for a disk that no running VM uses. Otherwise use tandem disk resize, which grows the disk\nand also notifies the guest.",
-		"  tandem store resize nbd://10.0.0.5/data 40G", 2, 2, "the nbd:// address of a disk, and a size",
+		"  tandem store resize "+onStore("10.0.0.5/data")+" 40G", 2, 2, "the nbd:// address of a disk, and a size",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
 			n, err := sizeOf("SIZE", list[1])
 			if err != nil {
@@ -108,7 +108,7 @@ func storeDeleteCommand() *cobra.Command {
 	c := aboutDisk("delete DISK", "Delete a disk and all its data from a store",
 		"Deletes an unused disk from the store's --dir. If the disk has data or belongs to a VM, the command\n"+
 			"asks for a yes. On a host of a cluster, the disk of a VM with deletion protection is refused.",
-		"  tandem store delete nbd://10.0.0.5/data", 1, 1, "the nbd:// address of a disk",
+		"  tandem store delete "+onStore("10.0.0.5/data"), 1, 1, "the nbd:// address of a disk",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
 			d, owner, err := look(ctx, list[0])
 			if err != nil {
@@ -154,7 +154,7 @@ func checkUnprotected(ctx context.Context, daemon *client.Client, disk string, o
 
 func storeListCommand() *cobra.Command {
 	return aboutDisk("list STORE", "List a store's disks and the VMs that they belong to", "",
-		"  tandem store list nbd://10.0.0.5\n  tandem store list 'nbds://10.0.0.5?tls-certificates=/etc/tandem/store-tls'", 1, 1, "the nbd:// address of a store",
+		"  tandem store list "+onStore("10.0.0.5")+"\n  tandem store list nbd://127.0.0.1", 1, 1, "the nbd:// address of a store",
 		func(ctx context.Context, c *cobra.Command, o *output, args []string) error {
 			names, err := nbd.List(ctx, args[0])
 			if err != nil {

@@ -122,10 +122,11 @@ func createCommand() *cobra.Command {
 	c.Long = "Creates a VM in the cluster from an image or a kernel. The VM stays off until you run tandem start,\n" +
 		"unless you give --start. With --ft it is fault tolerant: a backup runs on a second host and takes\n" +
 		"over if the primary's host fails.\n\n" +
-		"With two servers and a witness, give the VM a replicated disk and a tap device on a bridge that both\n" +
-		"servers have. The VM then has no single point of failure. The first replicated disk is filled from\n" +
-		"the image, and is as large as the image's disk unless you give a size. Additional disks start empty\n" +
-		"and need a size.\n\n" +
+		"With two servers and a witness, give the VM a replicated disk and a routed card (--network\n" +
+		"route:ADDRESS). The VM then has no single point of failure, and the servers need no change to their\n" +
+		"network. Use a bridge only if the guest needs broadcasts, VLANs or the LAN's DHCP server.\n\n" +
+		"The first replicated disk is filled from the image, and is as large as the image's disk unless you\n" +
+		"give a size. Additional disks start empty and need a size.\n\n" +
 		"A VM from an imported machine gets that machine's disks, network cards, UUID, CPUs and memory, unless\n" +
 		"flags say otherwise. One --disk replicated is enough for all disks. Give one --network for each card."
 	f := c.Flags()
