@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -167,6 +168,7 @@ func TestMemory(t *testing.T) {
 
 // The manual's list of conditions is what the table says.
 func TestReference(t *testing.T) {
+	common, explained := commonCommands()
 	want := ""
 	for _, m := range Table {
 		text := strings.TrimSpace(m.Means + " " + strings.TrimSuffix(m.Effect(), alsoReported)) // the top of the page says that once
@@ -185,10 +187,46 @@ func TestReference(t *testing.T) {
 			want += fmt.Sprintf("*Remedy %s:* %s\n", v, generalize(m.Variants[v]))
 		}
 		if m.Guide != "" {
-			want += fmt.Sprintf("See [the guide](../%s).\n\n```sh\n%s\n```\n", m.Guide, strings.Join(m.Commands, "\n"))
+			want += fmt.Sprintf("See [the guide](../%s).\n", m.Guide) + commandsOf(m, explained)
 		}
 	}
+	pagetest.Keep(t, "../../../docs/reference/conditions.md", "commands", common)
 	pagetest.Keep(t, "../../../docs/reference/conditions.md", "conditions", want)
+}
+
+// commonCommands returns the page's list of the commands that more than three kinds have, and the set of them.
+func commonCommands() (block string, explained map[string]bool) {
+	uses, explained := map[string]int{}, map[string]bool{}
+	for _, m := range Table {
+		for _, command := range m.Commands {
+			if uses[command]++; uses[command] == 4 && !caveat.MatchString(command) {
+				block, explained[command] = block+command+"\n", true
+			}
+		}
+	}
+	return "```sh\n" + block + "```\n", explained
+}
+
+// caveat is a comment that says when to run a command, so it stays wherever that command stands.
+var caveat = regexp.MustCompile(`# (only )?if `)
+
+// commandsOf lists those of a kind's commands that its remedy does not have, without the comments that the top of the page has.
+func commandsOf(m Meaning, explained map[string]bool) string {
+	var lines []string
+	for _, command := range m.Commands {
+		bare, _, _ := strings.Cut(command, "  # ")
+		switch {
+		case strings.Contains(m.Advice(), bare) && !caveat.MatchString(command):
+		case explained[command]:
+			lines = append(lines, bare)
+		default:
+			lines = append(lines, command)
+		}
+	}
+	if lines == nil {
+		return ""
+	}
+	return "\n```sh\n" + strings.Join(lines, "\n") + "\n```\n"
 }
 
 // A finding's variant selects the remedy, its particulars fill that in, and the planner's remedy replaces it.
