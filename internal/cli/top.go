@@ -289,7 +289,7 @@ func bars(list []client.Sample) string {
 func topCommand() *cobra.Command {
 	var once bool
 	var p past
-	c := asking("top [VM]", "Monitor the cluster, or show a VM's history over hours or weeks", 0, 1, "one VM at most",
+	c := asking("top [VM]", "Monitor the cluster, or show a VM's metrics over hours or weeks", 0, 1, "one VM at most",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if len(list) == 1 {
 				return p.print(ctx, c.OutOrStdout(), a, list[0])
@@ -310,7 +310,7 @@ func topCommand() *cobra.Command {
 		})
 	c.Long = "Shows a live view of the cluster as this host's daemon reports it, with the VMs that need attention\n" +
 		"first. Press q to quit. Without a terminal, or with --once, it prints the current state and exits.\n\n" +
-		"With VM, it prints that VM's history: the average and peak of the guest's resource use and of the\n" +
+		"With VM, it prints that VM's metrics: the average and peak of the guest's resource use and of the\n" +
 		"backup's execution lag, and the share of time in which the VM was protected and its service\n" +
 		"answered. The guest's vCPUs share one host CPU, which counts as 100%."
 	c.Flags().BoolVar(&once, "once", false, "print once and exit")

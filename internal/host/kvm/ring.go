@@ -25,7 +25,8 @@ type ring struct {
 const hotPauses = 7
 
 // trackingLimits returns the size of each ring of a machine, which is a power of two, and how many pages may wait for a
-// pause outside the rings.
+// pause outside the rings. A guest whose working set overflows its ring is far slower, but a larger ring would let each
+// pause compare that many more pages.
 func trackingLimits(vcpus int) (ringEntries, spilled int) {
 	all := checkpoint.MaxTracked * 4 / 5
 	return min(8<<10, all>>bits.Len(uint(vcpus-1))), all / 4
