@@ -171,7 +171,10 @@ func TestReference(t *testing.T) {
 	common, explained := commonCommands()
 	want := ""
 	for _, m := range Table {
-		text := strings.TrimSpace(m.Means + " " + strings.TrimSuffix(m.Effect(), alsoReported)) // the top of the page says that once
+		text := m.Means
+		if m.Doubt == "" || m.Impact != "" || m.Affects&Guest == 0 { // the top of the page says once what a doubt means, and what is reported
+			text = strings.TrimSpace(text + " " + strings.TrimSuffix(m.Effect(), alsoReported))
+		}
 		facts := fmt.Sprintf("**%v**", m.Severity)
 		if m.Status != "" {
 			facts += fmt.Sprintf(", `%s`", strings.TrimPrefix(string(m.Status), "not protected: "))
@@ -187,7 +190,7 @@ func TestReference(t *testing.T) {
 			want += fmt.Sprintf("*Remedy %s:* %s\n", v, generalize(m.Variants[v]))
 		}
 		if m.Guide != "" {
-			want += fmt.Sprintf("See [the guide](../%s).\n", m.Guide) + commandsOf(m, explained)
+			want += fmt.Sprintf("[Guide](../%s)\n", m.Guide) + commandsOf(m, explained)
 		}
 	}
 	pagetest.Keep(t, "../../../docs/reference/conditions.md", "commands", common)
@@ -207,7 +210,7 @@ func commonCommands() (block string, explained map[string]bool) {
 	return "```sh\n" + block + "```\n", explained
 }
 
-// caveat is a comment that says when to run a command, so it stays wherever that command stands.
+// caveat is a comment that says when to run a command, so it stays beside that command.
 var caveat = regexp.MustCompile(`# (only )?if `)
 
 // commandsOf lists those of a kind's commands that its remedy does not have, without the comments that the top of the page has.
@@ -216,7 +219,7 @@ func commandsOf(m Meaning, explained map[string]bool) string {
 	for _, command := range m.Commands {
 		bare, _, _ := strings.Cut(command, "  # ")
 		switch {
-		case strings.Contains(m.Advice(), bare) && !caveat.MatchString(command):
+		case strings.Contains(m.Advice(), bare), bare == "tandem ft status VM", bare == "tandem events VM": // the page says to begin with those two
 		case explained[command]:
 			lines = append(lines, bare)
 		default:
