@@ -104,6 +104,7 @@ type VMStatus struct {
 	Schedule *Schedule `json:"schedule,omitempty"` // of its snapshots
 
 	DiskCopies   []DiskCopy    `json:"disk_copies,omitempty"` // each host's copies of the VM's replicated disks
+	Arrival      *DiskArrival  `json:"arrival,omitempty"`     // while its disks still depend on the archive that it was restored from
 	Verification *Verification `json:"verification,omitempty"`
 
 	Archive *ArchiveStatus `json:"archive,omitempty"`

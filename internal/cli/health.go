@@ -28,6 +28,9 @@ func describeHealth(w io.Writer, v client.VMInfo) {
 	for _, c := range v.DiskCopies {
 		fmt.Fprintf(w, "disk copy\t%s: %s\n", c.Host, copyState(c))
 	}
+	if a := v.Arrival; a != nil {
+		fmt.Fprintf(w, "arriving\t%s\n", client.Joined(fmt.Sprintf("%v, and the rest is only in the archive %s", a, a.Archive), a.Trouble))
+	}
 	if v.Archive != nil {
 		fmt.Fprintf(w, "history\t%s\n", archiveLine(v.Archive, v.Power && !v.Off(), time.Now()))
 		if t := v.Archive.Traffic; t.Puts > 0 {

@@ -286,6 +286,7 @@ type Instance struct {
 	Replicated bool
 	Disks      []string
 	Stored     map[string]int64
+	Arriving   bool // those disks still lack data that is in an archive, so they are not copied yet
 
 	// Unfit are the hosts that can't serve the VM now, because they lack its LAN, its store or working drives.
 	// Ailing says that the primary's host has been so for too long for it to be a fault that all are about to report.

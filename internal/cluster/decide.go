@@ -222,6 +222,10 @@ func (p *planner) mustLeave(v *vm, host int) Cause {
 
 // act does what decide found, if there is room now.
 func (p *planner) act(v *vm) {
+	if v.in.Arriving && slices.Contains([]Kind{CloneBackup, MigratePrimary, AddBackup}, v.todo) {
+		v.status.Hold = Arriving
+		return
+	}
 	switch v.todo {
 	case PowerOff, StopBackup, Delete:
 		p.emit(v, v.todo, none)

@@ -45,6 +45,7 @@ const (
 	GuestOff        // the guest powered off by itself
 	Unknown         // the VM runs and nobody asked for it: nothing is done to it
 	StartOrder      // it starts after the VM Awaited
+	Arriving        // its disks are not complete yet
 )
 
 // holdNames are the sentences for operators, with the remedy where there is one.
@@ -63,6 +64,7 @@ var holdNames = [...]string{
 	"the guest powered off: run tandem start to start it again",
 	"the VM is running, but the cluster has no definition of it: create the VM again, or stop it on its host",
 	"waiting for a VM with a lower start order to answer",
+	"waiting until its disks have arrived from the archive",
 }
 
 func (h Hold) String() string { return name(holdNames[:], uint8(h)) }

@@ -19,6 +19,14 @@ var (
 		Means:  "The disks are being filled by a clone or a restore.",
 		Remedy: "Follow that with tandem task list.",
 		Guide:  "run/maintenance.md#watch-and-cancel-tasks", Commands: []string{seeTasks}})
+	DisksArriving = dataKinds.declare("disks-arriving", Meaning{Severity: info, Traits: Outside,
+		Means:  "The VM was restored, and a part of its disks is still only in the archive. It fetches that while it runs, and gets its backup afterwards.",
+		Remedy: "Keep {vm} running, and the archive within reach.",
+		Guide:  "data/site-loss.md#while-the-disks-arrive", Commands: []string{seeInfo}})
+	ArrivalStalled = dataKinds.declare("arrival-stalled", Meaning{Severity: warning, Traits: Outside, Message: notify.Attention,
+		Means:  "The archive from which a restored VM fetches its disks can't be read. The guest waits whenever it needs a block that has not arrived.",
+		Remedy: "Check the archive's storage, and the network to it. If the archive is damaged, rewind {vm} to a moment that does without the damaged object.",
+		Guide:  "data/site-loss.md#while-the-disks-arrive", Commands: []string{seeInfo}})
 	FillingFailed = dataKinds.declare("filling-failed", Meaning{Severity: warning, Message: notify.Attention,
 		Means:  "A clone or a restore has failed.",
 		Remedy: "Repeat it, restore a snapshot, or delete the VM.",

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"tandem/client"
@@ -35,6 +36,12 @@ func dataRules(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 		add(condition.FillingFailed, "its disks are unchanged, because they could not be filled from "+fill.From, fill.Over)
 	default:
 		add(condition.FillingFailed, "its disks are incomplete, because they could not be filled from "+fill.From, fill.Over)
+	}
+	if a := i.Arrival; a != nil && !i.Deleted {
+		add(condition.DisksArriving, strings.TrimSpace("its disks still depend on the archive "+a.Archive), a.String())
+		if a.Trouble != "" {
+			add(condition.ArrivalStalled, "the rest of its disks can't be fetched", a.Trouble)
+		}
 	}
 	if c, pending := i.PendingChange(); pending {
 		add(condition.ChangePending, "a change is pending: "+c.String(), "")

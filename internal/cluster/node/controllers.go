@@ -121,6 +121,8 @@ func (n *Node) newControllers() *controllers {
 		{Name: "schedules", Wakes: judged, Every: rarely, Pass: cs.viewing(n.scheduler.KeepSnapshots)},
 		{Name: "verifications", Wakes: judged, Every: rarely, Pass: cs.viewing(n.verifier.KeepVerifying)},
 		{Name: "archives", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.shipper.Keep))},
+		{Name: "arriving disks", Wakes: on(&cs.polled), Every: second, Pass: n.arrivals.Serve},
+		{Name: "held bases", Wakes: judged, Every: rarely, Pass: cs.trying(n.arrivals.KeepHolds)},
 		{Name: "successors", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.succession.Keep))},
 		{Name: "cluster backup", Every: rarely, Pass: cs.viewing(n.rewinder.NewSiteKeeper().Keep)},
 		{Name: "restores", Wakes: judged, Every: rarely, Pass: cs.viewing(n.rewinder.KeepVerifying)},

@@ -121,6 +121,7 @@ type Node struct {
 	editor     *vms.Editor
 	archives   *archives.Catalog
 	shipper    *archives.Shipper
+	arrivals   *archives.Arrivals
 	rewinder   *archives.Rewinder
 	succession *archives.Succession
 	hosts      *hosts.Hosts
@@ -185,7 +186,8 @@ func New(opt local.Options) (*Node, error) {
 	forVMs := vms.Parts{Local: lh, Records: rc, Cache: n.cache, Finder: n.finder, Reporter: n.reporter, Sampler: n.sampler, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Scheduler: n.scheduler, Filler: n.filler, Changer: n.changer, Room: n.tasks.Room}
 	n.creator, n.editor = vms.NewCreator(forVMs), vms.NewEditor(forVMs)
-	n.archives, n.shipper = archives.NewCatalog(rc), archives.NewShipper(lh, rc, n.table, n.transfer)
+	n.arrivals = archives.NewArrivals(lh, rc, n.table)
+	n.archives, n.shipper = archives.NewCatalog(rc), archives.NewShipper(lh, rc, n.table, n.transfer, n.arrivals)
 	n.hosts = hosts.NewHosts(rc, ps, n.forks, n.rotation, n.catalog, n.tasks)
 	n.rescuer = &rescue.Rescuer{Advisor: advisor, Forks: n.forks, Hosts: n.hosts, Storage: n.storage, Drives: n.drives}
 	n.fences = fencing.NewDevices(lh, rc, ps, n.tasks)
@@ -198,7 +200,7 @@ func New(opt local.Options) (*Node, error) {
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
 	n.succession = archives.NewSuccession(lh, rc)
 	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
-		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay,
+		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay, Arrivals: n.arrivals,
 		Secrets: archives.SecretSetters{Target: n.notifier.PutNotification, Check: n.editor.SetSecret, Agent: n.agents.Set}})
 	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay, n.tasks, n.ties)
 	return n, nil

@@ -48,7 +48,7 @@ func (cs *controllers) report(ctx context.Context, c *etcd.Client) error {
 	alive.Archived, alive.Fence = cs.shipper.Reports(), cs.fences.Found()
 	alive.Addresses, alive.SandboxGap = cs.addresses.Reports(), cs.local.SandboxGap()
 	alive.Packets, alive.Sources = cs.table.Packets(), cs.table.Sources()
-	alive.MissesPulses = cs.health.MissesPulses.Load()
+	alive.MissesPulses, alive.Arrivals = cs.health.MissesPulses.Load(), cs.arrivals.Reports()
 	tried, before := cs.announcer.State(c)
 	cs.announcer.Announce(ctx, c, alive)
 	_, failed := cs.announcer.State(c)

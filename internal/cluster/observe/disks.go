@@ -289,6 +289,7 @@ func ObserveDisks(s *registry.Snapshot, v registry.VM, want *cluster.VM, in *clu
 	if len(disks) == 0 {
 		return
 	}
+	in.Arriving = ArrivalOf(s, v) != nil
 	in.Replicated, in.Disks, in.Stored = true, CurrentHosts(s, v), map[string]int64{}
 	for _, h := range s.Nodes {
 		used := Bounded(s.Storage[h.Name].VMs[v.Name].Used(disks))

@@ -50,6 +50,13 @@ type Archived struct {
 	Waiting time.Time             `json:"waiting,omitzero"`  // since when it has log of an earlier primary to upload
 }
 
+// Arrival is what a host reports about the disks of a VM that it still fetches from an archive.
+type Arrival struct {
+	Archive string `json:"archive"` // its name
+	Data    uint64 `json:"data"`    // an estimate of the bytes that the disks have there
+	Trouble string `json:"trouble,omitempty"`
+}
+
 // ArchiveCheck records the last rehearsal of a restore from a VM's archive.
 type ArchiveCheck struct {
 	Began   time.Time `json:"began,omitzero"`

@@ -54,6 +54,7 @@ type Alive struct {
 	SandboxGap string `json:"sandbox_gap,omitempty"` // why its replicas are not fully sandboxed
 
 	Archived map[string]Archived `json:"archived,omitempty"` // by VM, of its primaries
+	Arrivals map[string]Arrival  `json:"arrivals,omitempty"` // by VM, of its arriving disks
 
 	Addresses []AddressReport `json:"addresses,omitempty"` // of its copies' routed cards
 

@@ -49,6 +49,9 @@ type DiskFile struct {
 
 	Open bool `json:"open,omitempty"` // by a copy that runs
 
+	// Arriving says that a part of its data is still only in the archive that its VM was restored from.
+	Arriving bool `json:"arriving,omitempty"`
+
 	// SetAside is the address that the file had, if it was renamed because it may hold writes which its VM lacks.
 	SetAside string `json:"set_aside,omitempty"`
 }

@@ -14,6 +14,11 @@ func DialArchive(ctx context.Context, path string) (net.Conn, error) {
 	return dialStream(ctx, path, "/archive")
 }
 
+// DialOrigin opens a connection over which a copy asks for the blocks that its disks lack (package origin).
+func DialOrigin(ctx context.Context, path string) (net.Conn, error) {
+	return dialStream(ctx, path, "/origin")
+}
+
 func dialStream(ctx context.Context, path, route string) (net.Conn, error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", path)
 	if err != nil {

@@ -265,6 +265,9 @@ func (d *Copy) open() (c *running, err error) {
 	}
 	c.site = site.New(site.Config{VM: c.Name, Owner: c.Owner, Arbiter: c.arbiter, Slots: c.Slots, Snapshots: c.Snapshots, Disks: c.Disks, Wake: c.waker.Wake, Loop: c.waker,
 		TestFrames: c.TestFrames, Names: c.Names, Certificates: c.TLS})
+	if c.Loader != nil {
+		c.Loader.site = c.site
+	}
 	console, err := c.openConsole()
 	if err != nil {
 		return nil, err
@@ -303,6 +306,7 @@ func (d *Copy) open() (c *running, err error) {
 		}
 		c.control.OnScreen(viewers.Join)
 		c.control.OnArchive(archive.Serve)
+		c.control.OnOrigin(c.site.Origins.Serve)
 		c.control.UseAgent(c.agent, !c.NoFreeze)
 		c.closers = append(c.closers, c.control)
 	}

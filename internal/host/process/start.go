@@ -23,6 +23,7 @@ import (
 	"tandem/internal/machine"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
+	"tandem/internal/services/filedisk"
 )
 
 // Loader finds out what a VM starts from its own disk, as firmware and a boot loader would, each
@@ -35,6 +36,8 @@ type Loader struct {
 	Keep string
 	// Disks is where the VM's replicated disks are, if a cluster manages them.
 	Disks site.DiskDir
+
+	site *site.Site // that has those disks open, or nil
 }
 
 // Start is what a disk starts.
@@ -78,6 +81,13 @@ func (l *Loader) read(slot site.Slot, address string) (*Start, error) {
 		return nil, err
 	}
 	defer func() { _ = d.close() }()
+	if tracked, is := l.site.Arriving(address); is {
+		read := d.read
+		d.ctx = context.Background() // the VM waits for its archive
+		d.read = func(b []byte, at uint64) error {
+			return cmp.Or(tracked.Fetch(filedisk.Span{Start: at, End: at + uint64(len(b))}), read(b, at))
+		}
+	}
 	return l.Read(d, int64(d.size))
 }
 

@@ -114,7 +114,7 @@ func (j *Job) meet(ctx context.Context, n need, goal Goal) error {
 	}
 	d := j.disks[i]
 	switch {
-	case n.Use == writes && goal != ForSnapshot && d.newer.add(n.Offset, n.Length): // a snapshot needs whole blocks
+	case n.Use == writes && (goal != ForSnapshot || j.partial) && d.newer.add(n.Offset, n.Length): // a patch needs whole blocks
 		return snapshot.CheckRoom(d.file.Name(), n.Length, snapshot.SmallReserve)
 	case j.live != nil:
 		return d.copyFrom(j.live[d.slot], d.lacking(n))

@@ -43,6 +43,7 @@ type Job struct {
 	network *os.File             // of a copy
 	reader  *archive.Reader
 	changed history.Extents // by the replay
+	partial bool            // see Partial
 
 	live     map[event.DeviceID]snapshot.Source // if set, a look reads these instead of the base
 	loading  *sync.Mutex                        // if set, it is held while the base's machine is read

@@ -44,3 +44,13 @@ func (o overwritten) writeAround(data []byte, offset uint64, write func(b []byte
 	}
 	return nil
 }
+
+// each calls f with the offset of each sector of a region that was overwritten.
+func (o overwritten) each(region uint64, f func(offset uint64)) {
+	bits, has := o[region]
+	for sector := uint64(0); has && sector < regionSize/sectorSize; sector++ {
+		if bits[sector/64]>>(sector%64)&1 != 0 {
+			f(region*regionSize + sector*sectorSize)
+		}
+	}
+}

@@ -103,7 +103,7 @@ func (w *Writer) load(ctx context.Context) error {
 	}
 	newest, err := w.History.Find(ctx, archive.Forever, archive.Forever)
 	if lacksBase(err) || archive.IsDamage(err) || err == nil && newest.Branch != w.Branch {
-		w.bases = bases{loaded: true, parent: parent, names: namesOf(parent), whole: true}
+		w.bases = bases{loaded: true, parent: parent, names: NamesOf(parent), whole: true}
 		return nil
 	} else if err != nil {
 		return err
@@ -135,7 +135,7 @@ func (w *Writer) load(ctx context.Context) error {
 	} else {
 		l.lost = max(l.lost, l.blind, l.last)
 	}
-	w.bases = bases{loaded: true, parent: parent, names: namesOf(parent), whole: parent == nil || parent.BaseName.Time != newest.Base.Time || parent.Partial() || parent.Run != w.Run || err != nil}
+	w.bases = bases{loaded: true, parent: parent, names: NamesOf(parent), whole: parent == nil || parent.BaseName.Time != newest.Base.Time || parent.Partial() || parent.Run != w.Run || err != nil}
 	return nil
 }
 
@@ -183,7 +183,7 @@ func (w *Writer) baseIsDue(ctx context.Context, policy Policy) (bool, error) {
 
 // committed makes a base the newest. The log had a cost when the base was fixed.
 func (w *Writer) committed(base *archive.Base, pages pageHashes, before cost) {
-	w.bases = bases{loaded: true, parent: base, names: namesOf(base), pages: pages, attempts: w.bases.attempts}
+	w.bases = bases{loaded: true, parent: base, names: NamesOf(base), pages: pages, attempts: w.bases.attempts}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l := &w.log

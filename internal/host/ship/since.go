@@ -17,8 +17,8 @@ import (
 // The log says what the guest has written since a base, but not across a start of the VM or a gap. Replicated disks
 // remember that themselves, under a name that they get when the base is stored.
 
-// namesOf returns the names of a base's disks. A base that is nil or partial has none.
-func namesOf(base *archive.Base) (names history.Names) {
+// NamesOf returns the names of a base's disks. A base that is nil or partial has none.
+func NamesOf(base *archive.Base) (names history.Names) {
 	if base == nil || base.Partial() {
 		return names
 	}
@@ -54,7 +54,7 @@ func (a *attempt) askDisks(ctx context.Context) ([]history.Extent, error) {
 // nameDisks tells the disks that a base is stored. One that had an unreadable sector may differ from the base without
 // having been written, so it gets no name.
 func (a *attempt) nameDisks(base *archive.Base) {
-	names := namesOf(base)
+	names := NamesOf(base)
 	for _, s := range a.unreadable {
 		names[s.slot] = 0
 	}

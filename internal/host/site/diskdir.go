@@ -22,6 +22,7 @@ import (
 //	ID.raw           the disk with the address replicated:ID, a sparse raw file
 //	ID.raw.changes   its write-intent bitmap (package filedisk)
 //	ID.raw.sums      its checksums
+//	ID.raw.arrived   what it has got of a restore so far; a complete disk has no such file
 //	disks.tandem     one mark for all of them (mark.go): they are current or stale together
 //	rehearsal        what a copy writes to show that it could write a mark
 type DiskDir string
@@ -72,6 +73,9 @@ func (d DiskDir) Install(file, address string) error {
 	if err := d.forgetChanges(address); err != nil {
 		return err
 	}
+	if err := removeIfThere(d.Resolve(address) + filedisk.ArrivedSuffix); err != nil {
+		return err
+	}
 	for _, suffix := range filedisk.TrackedFiles() {
 		err := os.Rename(file+suffix, d.Resolve(address)+suffix)
 		if err == nil {
@@ -95,7 +99,15 @@ func (d DiskDir) adopt(file string) error {
 
 // Remove deletes the copy of a disk, if there is one.
 func (d DiskDir) Remove(address string) error {
-	return errors.Join(d.forgetChanges(address), removeIfThere(d.Resolve(address)), removeIfThere(d.Resolve(address)+asideSuffix))
+	if err := errors.Join(d.forgetChanges(address), removeIfThere(d.Resolve(address))); err != nil {
+		return err
+	}
+	return errors.Join(removeIfThere(d.Resolve(address)+asideSuffix), removeIfThere(d.Resolve(address)+filedisk.ArrivedSuffix))
+}
+
+// IsArriving reports whether the copy of a disk still lacks data that is in an archive.
+func (d DiskDir) IsArriving(address string) bool {
+	return isAddress(address) && filedisk.IsArriving(d.Resolve(address))
 }
 
 func (d DiskDir) forgetChanges(address string) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 
 	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
@@ -48,7 +49,7 @@ func (s *Site) openReplicated(address string, size uint64) (world.TrackedDisk, e
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("this host has no copy of the disk %s: %s is missing", address, path)
 	}
-	if d, err = filedisk.OpenTracked(path, s.cfg.Wake); err != nil {
+	if d, err = filedisk.OpenArriving(path, s.Origins.Of(strings.TrimPrefix(address, world.ReplicatedPrefix)), s.cfg.Wake); err != nil {
 		return nil, err
 	}
 	if err := d.Grow(size); err != nil {
@@ -58,6 +59,17 @@ func (s *Site) openReplicated(address string, size uint64) (world.TrackedDisk, e
 	defer s.mu.Unlock()
 	s.replicated[address] = d
 	return d, nil
+}
+
+// Arriving returns the open disk with an address if it still lacks data. A nil Site has none.
+func (s *Site) Arriving(address string) (d filedisk.Tracked, is bool) {
+	if s == nil {
+		return d, false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d, is = s.replicated[address]
+	return d, is && s.cfg.Disks.IsArriving(address)
 }
 
 func (s *Site) closeReplicated() {
@@ -165,10 +177,13 @@ func (s *Site) giveUpCopies() error {
 
 // fit makes sure that there is a file for a disk, and that it is not larger than the primary's.
 func (s *Site) fit(address, path string, size uint64) error {
-	if info, err := os.Stat(path); err == nil && info.Size() > 0 && uint64(info.Size()) <= size {
+	if info, err := os.Stat(path); err == nil && info.Size() > 0 && uint64(info.Size()) <= size && !filedisk.IsArriving(path) {
 		return nil
 	}
 	if err := s.cfg.Disks.forgetChanges(address); err != nil {
+		return err
+	}
+	if err := removeIfThere(path + filedisk.ArrivedSuffix); err != nil { // the primary provides all data
 		return err
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)

@@ -11,6 +11,7 @@ import (
 	"tandem/internal/core/world"
 	hostfiles "tandem/internal/host"
 	"tandem/internal/host/volume"
+	"tandem/internal/services/filedisk"
 )
 
 // This file keeps copies of disks from being trusted or overwritten after a fork. The rule: a copy that may be stale loses its
@@ -77,10 +78,14 @@ func (d DiskDir) SetAside(address string) (string, error) {
 	if err := d.forgetChanges(address); err != nil {
 		return "", err
 	}
+	arrived := d.Resolve(address) + filedisk.ArrivedSuffix // the copy must not pass for complete under either name
+	if err := os.Link(arrived, d.Resolve(aside)+filedisk.ArrivedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", err
+	}
 	if err := os.Rename(d.Resolve(address), d.Resolve(aside)); err != nil {
 		return "", err
 	}
-	return aside, d.sync()
+	return aside, errors.Join(removeIfThere(arrived), d.sync())
 }
 
 // FormerAddress returns the address that a copy had before it was set aside, or "" for any other copy.

@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"tandem/internal/host/origin"
 
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
@@ -76,6 +77,8 @@ type Config struct {
 
 // Site implements world.Site.
 type Site struct {
+	Origins *origin.Port // of its arriving disks
+
 	cfg  Config
 	user wire.User                // what stores know the VM by
 	taps [event.MaxSlots]*tap.Tap // of a backup: silent, for the day it goes live
@@ -97,7 +100,7 @@ type Site struct {
 
 // New returns a Site.
 func New(cfg Config) *Site {
-	return &Site{cfg: cfg, routed: routedCard{names: cfg.Names}, user: wire.User{Realm: realm(cfg.Arbiter), VM: cfg.VM}, media: map[event.DeviceID]medium{}, replicated: map[string]filedisk.Tracked{}}
+	return &Site{Origins: origin.NewPort(), cfg: cfg, routed: routedCard{names: cfg.Names}, user: wire.User{Realm: realm(cfg.Arbiter), VM: cfg.VM}, media: map[event.DeviceID]medium{}, replicated: map[string]filedisk.Tracked{}}
 }
 
 // realm tells VMs of one name apart: the copies of one have the same arbiter, and a VM without

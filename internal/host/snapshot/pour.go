@@ -88,6 +88,9 @@ func OpenIdle(path string, damaged func()) (Source, error) {
 
 // openPlain opens what a process with fewer rights than ours may have written.
 func openPlain(path string, lock io.Closer) (Source, error) {
+	if filedisk.IsArriving(path) {
+		return nil, fmt.Errorf("disk %s: %w", path, filedisk.ErrArriving)
+	}
 	f, err := host.OpenPlain(path)
 	if err != nil {
 		return nil, err

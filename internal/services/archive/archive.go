@@ -12,6 +12,7 @@
 //	VM/runs/rewind-TIME-BRANCH    which moment a branch continues from then on
 //	VM/runs/takeover-TIME-BRANCH  that a branch replaces the others (takeover.go)
 //	VM/contacts/BRANCH-COUNTDOWN  the VM's addresses, and the VMs that it talks to (contacts.go)
+//	VM/holds/ID-DAY-BASE          that a restored VM still reads a base (hold.go)
 //	site/CLUSTER-COUNTDOWN        what a cluster has beside the histories (site.go)
 //
 // An object is written once and never changed, and a base is written after all that it refers to. So a writer needs no
@@ -190,6 +191,8 @@ type History struct {
 	choice string     // see On
 	others bool       // see Others
 	cache  *blobCache // see Cached
+
+	restored BaseName // see Continuing
 }
 
 // Of returns the history of a VM, which may be empty.

@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -177,7 +178,8 @@ func (h *History) Newest(ctx context.Context) (b *Base, err error) {
 	if b, err = h.newestPartial(ctx, t, lastOf(own).Time); b == nil && err == nil && len(own) > 0 {
 		b, err = h.Base(ctx, lastOf(own))
 	} else if b == nil && err == nil && len(t.bases) > 0 {
-		b, err = h.untouched(ctx, lastOf(t.bases))
+		restored, _ := t.listedAs(h.restored)
+		b, err = h.untouched(ctx, cmp.Or(restored, lastOf(t.bases)))
 	}
 	if IsDamage(err) {
 		return nil, nil

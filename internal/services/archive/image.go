@@ -4,8 +4,11 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"io"
+	"slices"
 	"sort"
+	"sync"
 
 	"tandem/internal/core/history"
 )
@@ -62,14 +65,16 @@ func (h *History) loadNodes(ctx context.Context, refs []Ref) ([]*children, error
 	})
 }
 
-// Reader reads images, and keeps the nodes that it has seen. One goroutine can use it at a time.
+// Reader reads images, and keeps the nodes that it has seen. Several goroutines can use it.
 type Reader struct {
 	*History
+
+	mu    sync.Mutex
 	nodes map[Ref]*children
 }
 
 // NewReader returns a Reader.
-func (h *History) NewReader() *Reader { return &Reader{h, map[Ref]*children{}} }
+func (h *History) NewReader() *Reader { return &Reader{History: h, nodes: map[Ref]*children{}} }
 
 // placed is a Ref, with the first block below it.
 type placed struct {
@@ -138,26 +143,29 @@ func (r *Reader) walkNodes(ctx context.Context, list []placed, level int, wanted
 var emptyNode children
 
 func (r *Reader) load(ctx context.Context, refs []Ref) ([]*children, error) {
+	nodes := make([]*children, len(refs))
+	var missing []Ref
+	r.mu.Lock()
 	if len(r.nodes) > maxCached {
 		clear(r.nodes)
 	}
 	r.nodes[Ref{}] = &emptyNode
-	var missing []Ref
-	for _, ref := range refs {
-		if r.nodes[ref] == nil {
+	for i, ref := range refs {
+		if nodes[i] = r.nodes[ref]; nodes[i] == nil {
 			missing = append(missing, ref)
 		}
 	}
+	r.mu.Unlock()
 	loaded, err := r.loadNodes(ctx, missing)
 	if err != nil {
 		return nil, err
 	}
-	for i, ref := range missing {
-		r.nodes[ref] = loaded[i]
-	}
-	nodes := make([]*children, len(refs))
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for i, ref := range refs {
-		nodes[i] = r.nodes[ref]
+		if nodes[i] == nil {
+			nodes[i], r.nodes[ref], loaded = loaded[0], loaded[0], loaded[1:]
+		}
 	}
 	return nodes, nil
 }
@@ -186,6 +194,43 @@ func (r *Reader) DataIn(ctx context.Context, img Image, wanted []history.Extent)
 		return nil
 	}})
 	return min(bytes, img.Size), err
+}
+
+// Estimate is Data without reading the lowest nodes, which are over 99 % of the tree. It counts a node's blocks by its compressed
+// size, so it is exact where an image is dense, and errs upwards elsewhere unless blocks are repeated.
+func (r *Reader) Estimate(ctx context.Context, img Image) (bytes uint64, err error) {
+	const leastRef = uint64(len(sum{})) // the bytes of a Ref that don't compress
+	list := []Ref{img.Root}
+	for level := topLevel; level > 0; level-- {
+		nodes, err := r.load(ctx, list)
+		if err != nil {
+			return 0, err
+		}
+		list = nil
+		for _, node := range nodes {
+			list = append(list, slices.DeleteFunc(slices.Clone(node[:]), Ref.isHole)...)
+		}
+		if uint64(len(list)) > img.Blocks()/span(level)+1 {
+			return 0, &PackError{&DamageError{r.dir + img.Root.pack.name(), "has a tree that is larger than its image"}, img.Root.pack.time()}
+		}
+	}
+	for _, ref := range list {
+		bytes += min(uint64(ref.length)/leastRef, fanout) * img.BlockSize
+	}
+	return min(bytes, img.Size), nil
+}
+
+var errFound = errors.New("found")
+
+// NextData returns the first block from some block on that is not all zeros, or the number of blocks. It loads the nodes of the
+// following blocks too, so it prepares for reading in order.
+func (r *Reader) NextData(ctx context.Context, img Image, block uint64) (next uint64, err error) {
+	next = img.Blocks()
+	err = r.walk(ctx, img, block, next, visitor{blocks: func(list []placed) error { next = list[0].first; return errFound }})
+	if errors.Is(err, errFound) {
+		return next, nil
+	}
+	return next, err
 }
 
 // Copy writes a whole image in order, with its zeros.

@@ -74,6 +74,7 @@ func (h *History) Prune(ctx context.Context, what Pruning, now time.Time) (done 
 		return done, err
 	}
 	p.retain(ctx)
+	holds, releases := p.keepHeld(ctx)
 	p.markKept(ctx)
 	partial := p.markPartial(ctx)
 	contacts, err := h.outdatedVersions(ctx, contactsDir, p.horizon)
@@ -85,7 +86,7 @@ func (h *History) Prune(ctx context.Context, what Pruning, now time.Time) (done 
 		return done, err
 	}
 	steps, done := p.unneeded()
-	for _, names := range append([][]string{partial, contacts}, steps...) {
+	for _, names := range append([][]string{partial, contacts, holds, releases}, steps...) {
 		if err == nil && !p.DryRun {
 			err = h.deleteAll(ctx, names)
 		}

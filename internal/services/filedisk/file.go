@@ -45,6 +45,8 @@ type File struct {
 	sums   *sums   // nil if it has none
 	checks *Checks // of a disk whose requests come in any order, or nil
 
+	arrival *arrival // of a disk that was opened while it lacked data, or nil
+
 	roomyUntil atomic.Int64  // see checkRoom
 	uncounted  atomic.Uint64 // bytes that were written since checkRoom made the file system commit
 
@@ -72,6 +74,8 @@ type Options struct {
 	Shared bool
 	// Key has the device reserved for an epoch, and all older ones shut out (reserve.go).
 	Key Key
+
+	arriving bool // the caller provides what the disk lacks
 }
 
 // OpenFile opens and locks the disk at path. Readers share the lock, a writer
@@ -91,6 +95,9 @@ func openFile(path string, o Options) (*File, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if !o.arriving && IsArriving(path) {
+		return nil, ErrArriving
 	}
 	device := st.Mode()&(os.ModeDevice|os.ModeCharDevice) == os.ModeDevice
 	if o.Shared && SimulatedTarget != nil {
@@ -285,6 +292,9 @@ func (f *File) ReadAt(b []byte, off uint64) error {
 	if err := f.check(off, uint64(len(b)), false); err != nil {
 		return err
 	}
+	if err := f.arrival.await(Span{off, off + uint64(len(b))}); err != nil {
+		return err
+	}
 	if f.checks != nil {
 		return f.checks.read(b, off)
 	}
@@ -335,7 +345,14 @@ func (f *File) write(b []byte, off uint64) error {
 // Sync makes what was written durable. After one failure all later calls fail:
 // the kernel forgets pages that it couldn't write, so a repeat would succeed
 // although they are lost. Only an error for which IsFull is true has lost nothing (retained.go).
-func (f *File) Sync() (err error) {
+func (f *File) Sync() error {
+	if f.arrival.isOwed() {
+		return f.arrival.save()
+	}
+	return f.syncData()
+}
+
+func (f *File) syncData() (err error) {
 	if f.readOnly {
 		return nil
 	}
@@ -401,7 +418,7 @@ func (f *File) clear(off, n uint64, hole bool) error {
 
 func (f *File) zero(off, n uint64, hole bool) error {
 	if f.retained != nil && f.retained.nextData(off, off+n) < off+n { // that write must not be repeated afterwards
-		if err := f.Sync(); err != nil {
+		if err := f.syncData(); err != nil {
 			return err
 		}
 	}

@@ -138,8 +138,9 @@ func (d *Disk) Close() error {
 	d.closed = true
 	d.work.Broadcast()
 	d.mu.Unlock()
+	d.file.arrival.interrupt()
 	d.running.Wait()
-	err := d.file.Sync()
+	err := errors.Join(d.file.arrival.close(), d.file.syncData())
 	if d.intents != nil {
 		err = errors.Join(err, d.intents.close(err == nil))
 	}

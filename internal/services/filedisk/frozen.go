@@ -68,7 +68,7 @@ func (f *File) change(off, n uint64, do func() error) error {
 	if f.frozen != nil && n > 0 {
 		f.frozen.keep(off, n)
 	}
-	return do()
+	return f.arrival.overwrite(Span{off, off + n}, do)
 }
 
 // keep saves the blocks of a range that is about to change. What fails costs the frozen

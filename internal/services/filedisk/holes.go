@@ -15,7 +15,11 @@ func (f *File) NextData(off uint64) (start, end uint64, err error) {
 	if f.retained != nil {
 		retained = f.retained.nextData(off, size)
 	}
+	missing, lacks := f.arrival.nextMissing(off) // before the file is asked, which may get that data meanwhile
 	start, end = sparse.Next(f.f, off, size)
+	if lacks && missing.Start < min(start, retained) {
+		return missing.Start, missing.End, nil
+	}
 	if retained < start {
 		return retained, start, nil
 	}

@@ -20,6 +20,9 @@ func (f *File) inspect(off, n uint64) (encoded []byte, next uint64, err error) {
 	if err := f.check(off, n, false); err != nil {
 		return nil, 0, err
 	}
+	if err := f.arrival.await(Span{off, off + n}); err != nil {
+		return nil, 0, err
+	}
 	data, _, _ := f.NextData(off) // it never fails
 	if next = min(data, f.sums.next(off, f.Size())); next >= off+n {
 		return nil, next, nil

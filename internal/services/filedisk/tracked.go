@@ -17,7 +17,12 @@ type Tracked struct{ *Disk }
 
 // OpenTracked opens one copy of a replicated disk.
 func OpenTracked(path string, wake func()) (Tracked, error) {
-	d, err := Open(path, Options{Raw: true, Replica: true}, wake)
+	return openTracked(path, Options{}, wake)
+}
+
+func openTracked(path string, o Options, wake func()) (Tracked, error) {
+	o.Raw, o.Replica = true, true
+	d, err := Open(path, o, wake)
 	if err != nil {
 		return Tracked{}, err
 	}
@@ -33,7 +38,7 @@ func OpenTracked(path string, wake func()) (Tracked, error) {
 }
 
 // TrackedFiles returns what follows the path of a Tracked disk in the names of its files, beginning with the disk's own.
-func TrackedFiles() []string { return []string{"", SumsSuffix, IntentsSuffix} }
+func TrackedFiles() []string { return []string{"", SumsSuffix, IntentsSuffix, ArrivedSuffix} }
 
 // AddSums gives checksums to a file that has just been written, and is to become a Tracked disk.
 func AddSums(path string) error {
@@ -128,6 +133,9 @@ func (t Tracked) Survey(paired bool) world.Pending[changes.Bitmap] {
 func (t Tracked) allocated() changes.Bitmap {
 	size := t.Size()
 	blocks := changes.NewBitmap(size)
+	for s, lacks := t.file.arrival.nextMissing(0); lacks; s, lacks = t.file.arrival.nextMissing(s.End) {
+		blocks.SetRange(s.Start, s.length())
+	}
 	for start, end := range sparse.Ranges(t.file.f, size) {
 		blocks.SetRange(start, end-start)
 	}

@@ -112,7 +112,9 @@ func TestMeasureRestore(t *testing.T) {
 	s3.downloaded.Store(0)
 	began, stored := time.Now(), s3.bytes.Load()
 	c.Ask("a", "archive", "restore", bucketAddress, "db", "--key-file", key, "--start")
+	t.Logf("the VM ran after %s, when %d MB were downloaded", lab.Spell(time.Since(began)), s3.downloaded.Load()/1e6)
+	c.Until("the rest of its disks", time.Hour, func() bool { return c.VM("w", "db").Arrival == nil })
 	took := time.Since(began)
-	t.Logf("the VM ran after %s; the archive has %d MB, which makes %.0f %% of the line's rate, and %d MB were downloaded",
+	t.Logf("its disks had arrived after %s; the archive has %d MB, which makes %.0f %% of the line's rate, and %d MB were downloaded",
 		lab.Spell(took), stored/1e6, 100*float64(stored)/took.Seconds()/float64(s3.rate.Load()), s3.downloaded.Load()/1e6)
 }

@@ -31,6 +31,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/ship"
 	"tandem/internal/services/archive"
@@ -303,6 +304,9 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 	}
 	if vms := describe(s, name).VMs; len(vms) > 0 {
 		return struct{}{}, api.Failf(http.StatusConflict, "%s still writes to %s: first run tandem set %s --archive none", strings.Join(vms, ", "), name, vms[0])
+	}
+	if vm := observe.ArrivingFrom(s, name); vm != "" {
+		return struct{}{}, api.Failf(http.StatusConflict, "the disks of %s are still arriving from the archive: let it run until they are complete, or delete it with its disks", vm)
 	}
 	if !r.Confirmed && seal.IsSealed(r.Key) && ct.records.Settings().Witness { // A witness can't check whether the archive has a history.
 		return struct{}{}, errSealed

@@ -41,6 +41,7 @@ type Parts struct {
 	Verifier  *disks.Verifier
 	Creator   *vms.Creator
 	Relay     *relay.Relay
+	Arrivals  *Arrivals
 	Secrets   SecretSetters
 }
 

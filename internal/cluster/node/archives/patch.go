@@ -56,7 +56,7 @@ type patching struct {
 func (w *rewinding) patchHost(s *registry.Snapshot) string {
 	v, _ := s.VM(w.Of)
 	logged := !w.Request.DiscardPresent && w.At.AsOf.IsZero() && v.Spec.Archive().Name == w.source.archive
-	wantsWholeDisks := w.Request.As != "" || w.Request.RewriteDisks
+	wantsWholeDisks := w.Request.As != "" || w.Request.RewriteDisks || observe.ArrivalOf(s, v) != nil
 	if wantsWholeDisks || w.rw.Local.Witness {
 		return ""
 	}

@@ -42,7 +42,8 @@ type rewinding struct {
 	Header     snapshot.Header      `json:"header"`
 	Result     client.ArchiveJob    `json:"result"`
 	Fill       *disks.Fill          `json:"fill"`
-	Patch      *patching            `json:"patch,omitempty"` // if it is set, the snapshot has no disks
+	Patch      *patching            `json:"patch,omitempty"`   // if it is set, the snapshot has no disks
+	Partial    *partialDisks        `json:"partial,omitempty"` // likewise
 
 	TakesBack bool `json:"takes_back,omitempty"` // the moment is another site's, which has its own addresses for the VM's disks
 	InGroup   bool `json:"in_group,omitempty"`   // its parent task decides when the VM is stopped and started (group.go)
@@ -185,19 +186,29 @@ func (w *rewinding) accept(ctx context.Context, r *tasks.Run) error {
 
 // space returns the space for the snapshot, and for the new disks that are filled from it. A patch reserves its own space later.
 func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
-	data, reader := map[string]uint64{}, w.source.NewReader()
+	_, s, err := w.rw.Records.Load(ctx)
+	if err != nil {
+		return n, err
+	}
+	data, reader, early := map[string]uint64{}, w.source.NewReader(), w.mayStartEarly(ctx, s)
 	for name, img := range w.moment.Base.Images {
 		if w.Patch != nil && archive.IsDiskImage(name) {
 			continue
 		}
-		data[name], err = reader.Data(ctx, img)
+		measure, arrives := reader.Data, early && archive.IsDiskImage(name)
+		if arrives {
+			measure = reader.Estimate
+		}
+		data[name], err = measure(ctx, img)
 		if errors.As(err, new(*archive.PackError)) {
 			return n, nil // the replay fails on that too, and names the latest good moment
 		}
 		if err != nil {
 			return n, err
 		}
-		n.Snapshots += data[name]
+		if !arrives {
+			n.Snapshots += data[name]
+		}
 	}
 	n.Stores = map[string]uint64{}
 	for i, slot := range slices.Sorted(maps.Keys(w.Header.Disks())) {
@@ -224,6 +235,9 @@ func (w *rewinding) Phases() []tasks.Phase {
 			if w.Patch != nil { // After a restart, the patch was decoded from the task's record and lacks these fields.
 				w.Patch.w, w.Patch.dir = w, r.Dir(local.SnapshotsDir)
 				w.Fill.UsePatch(w.Patch)
+			}
+			if w.Partial != nil {
+				w.Fill.UsePartial(w.partialSource(r))
 			}
 			return phase.Do(ctx, r)
 		}
@@ -291,6 +305,14 @@ func (w *rewinding) read(ctx context.Context, r *tasks.Run, j *rewind.Job) (h sn
 	if w.Patch != nil {
 		return w.Patch.begin(ctx, r, s, j)
 	}
+	if !w.mayStartEarly(ctx, s) {
+		w.Partial = nil
+	} else if err := w.holdBase(ctx, r); err != nil {
+		return h, result, err
+	}
+	if w.Partial != nil {
+		return w.readPartial(ctx, r, j)
+	}
 	return j.Snapshot(ctx)
 }
 
@@ -341,7 +363,11 @@ func (w *rewinding) prepare(ctx context.Context, r *tasks.Run) (err error) {
 
 func (w *rewinding) create(ctx context.Context, r *tasks.Run) error {
 	if w.Fill.VM.Name == "" {
-		v, f, warnings, err := w.rw.Creator.PlanRebuilt(ctx, w.rebuild())
+		rebuild := w.rebuild()
+		if w.Partial != nil {
+			rebuild.Header.Files = snapshot.HeaderOf(w.Partial.Sizes).Files
+		}
+		v, f, warnings, err := w.rw.Creator.PlanRebuilt(ctx, rebuild)
 		if err != nil {
 			return err
 		}
@@ -351,6 +377,11 @@ func (w *rewinding) create(ctx context.Context, r *tasks.Run) error {
 	}
 	if err := r.Save(ctx); err != nil {
 		return err
+	}
+	if w.Partial != nil {
+		if err := w.expectDisks(ctx, r); err != nil {
+			return err
+		}
 	}
 	return w.rw.Creator.EnterImported(ctx, w.Fill.VM, w.Fill.Job)
 }

@@ -16,6 +16,7 @@ import (
 	"tandem/internal/base/async"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/processes"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/history"
@@ -25,6 +26,7 @@ import (
 	"tandem/internal/host/volume"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
+	"tandem/internal/services/filedisk"
 )
 
 // session connects one replica to its VM's archive. It implements ship.VM.
@@ -81,7 +83,7 @@ func (s *session) connect(ctx context.Context) error {
 		return err
 	}
 	memory := uint64(s.records.Newest().States[s.vm].Memory)
-	w := ship.NewWriter(ship.Config{History: o.history.As(s.author), Spool: o.spool, Branch: s.author.Branch, Run: s.sessionConfig.run, Interval: s.target.UploadEvery(),
+	w := ship.NewWriter(ship.Config{History: o.history.As(s.author).Continuing(s.arrivals.baseOf(s.vm)), Spool: o.spool, Branch: s.author.Branch, Run: s.sessionConfig.run, Interval: s.target.UploadEvery(),
 		Dir: s.target.dir, Memory: memory, VM: s}, conn)
 	s.outlet.Store(o)
 	s.writer.Store(w)
@@ -153,7 +155,9 @@ func (s *session) Policy() ship.Policy {
 	if check.Error != "" {
 		p.CheckFailed = archive.MillisOf(check.Ended)
 	}
-	p.Compare = comparisonAsked(check, now.Verifications[v.Name].Completed)
+	if observe.ArrivalOf(now, v) == nil {
+		p.Compare = comparisonAsked(check, now.Verifications[v.Name].Completed)
+	}
 	return p
 }
 
@@ -194,6 +198,9 @@ func (s *session) Data(ctx context.Context, slot event.DeviceID, each func(start
 	move := p.Status.DiskMove
 	if int(slot) < len(v.Spec.Disks) && (move == nil || move.Slot != int(slot) || move.To == v.Spec.Disks[slot].Address()) {
 		address = s.local.DiskDir(s.vm).Resolve(v.Spec.Disks[slot].Address())
+	}
+	if filedisk.IsArriving(address) { // its holes may be data that has not arrived
+		address = ""
 	}
 	return snapshot.DataAt(ctx, address, each)
 }

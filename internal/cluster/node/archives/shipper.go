@@ -30,6 +30,7 @@ type Shipper struct {
 	records  *records.Records
 	table    *processes.Table
 	transfer *snapshots.Transfer
+	arrivals *Arrivals
 
 	mu       sync.Mutex
 	targets  map[string]*target  // by the archive's name
@@ -37,8 +38,8 @@ type Shipper struct {
 }
 
 // NewShipper connects a Shipper to the parts that it uses.
-func NewShipper(lh *local.Host, rc *records.Records, table *processes.Table, tf *snapshots.Transfer) *Shipper {
-	return &Shipper{local: lh, records: rc, table: table, transfer: tf, targets: map[string]*target{}, sessions: map[string]*session{}}
+func NewShipper(lh *local.Host, rc *records.Records, table *processes.Table, tf *snapshots.Transfer, ar *Arrivals) *Shipper {
+	return &Shipper{local: lh, records: rc, table: table, transfer: tf, arrivals: ar, targets: map[string]*target{}, sessions: map[string]*session{}}
 }
 
 // target is an archive with its spools. It lasts as long as its address, its key, its credentials and its settings stay the same.

@@ -16,6 +16,7 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/rewind"
 	"tandem/internal/services/archive"
@@ -157,7 +158,7 @@ func (rw *Rewinder) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 	for vm, report := range s.Alive[rw.Records.Self()].Archived {
 		v, exists := s.VM(vm)
 		r := s.ArchiveChecks[v.Name]
-		if !exists || report.Last == 0 || len(rw.replays) > 0 || !verifyIsDue(r, v.Made, v.Spec.Archive().Verify, report.Base, now) {
+		if !exists || report.Last == 0 || observe.ArrivalOf(s, v) != nil || len(rw.replays) > 0 || !verifyIsDue(r, v.Made, v.Spec.Archive().Verify, report.Base, now) {
 			continue
 		}
 		r.Began = now.UTC()

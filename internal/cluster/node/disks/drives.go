@@ -3,6 +3,7 @@
 package disks
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -135,7 +136,7 @@ func (dr *Drives) Detach(ctx context.Context, name string, q client.DetachReques
 		case disk.IsEmpty():
 			err = api.Refuse("drive %d of %s is empty", q.Slot, v.Name)
 		default:
-			err = checkDetach(s, v, disk.Address())
+			err = cmp.Or(observe.CheckArrived(s, v), checkDetach(s, v, disk.Address()))
 		}
 		if err == nil {
 			err = api.Gate(ctx, dr.lossOfDetach(ctx, s, v, q.Slot)...)

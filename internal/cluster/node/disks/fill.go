@@ -87,6 +87,8 @@ type Job struct {
 	pins  *client.Pins // the VM's pins, which identify the image and its disk
 	from  map[int]int  // for a restore: the slot in the snapshot, by the VM's slot
 	patch Patch        // for a restore: if set, the data comes from here instead of the snapshot
+
+	partial *Partial // for a new VM: likewise
 }
 
 // New returns the disks that were created for a new VM. If they cannot be filled, they are deleted with the VM.
@@ -188,6 +190,9 @@ func (fl *Filler) plan(ctx context.Context, vm string, f Job) (p fillPlan, err e
 		}
 		from.Close()
 	}
+	if f.partial != nil {
+		p.Need += f.partial.Rest
+	}
 	if f.Resume {
 		err = resumable(filepath.Join(fl.local.SnapshotsOf(f.Of), f.Snapshot))
 	}
@@ -226,6 +231,9 @@ func (fl *Filler) source(ctx context.Context, s *registry.Snapshot, f Job, slot 
 }
 
 func (fl *Filler) snapshotDisk(f Job, slot int) (snapshot.Source, error) {
+	if f.partial != nil {
+		return f.partial.open(slot)
+	}
 	if f.patch != nil {
 		return snapshot.OpenFile(f.patch.File(slot))
 	}

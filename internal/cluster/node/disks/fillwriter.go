@@ -171,13 +171,18 @@ func (p *fillAttempt) stageDisks(ctx context.Context, s *registry.Snapshot) (err
 	count, total := p.meter(true)
 	for _, slot := range slots {
 		err := p.filler.storage.fillFile(p.staged(slot), p.VM.Spec.Disks[slot].Size, func(to world.Disk, woken <-chan struct{}) error {
-			return snapshot.Pour(ctx, to, woken, p.sources[slot], true, count)
+			if err := snapshot.Pour(ctx, to, woken, p.sources[slot], true, count); err != nil || p.Job.partial == nil {
+				return err
+			}
+			return p.Job.partial.await(slot, to)
 		})
 		if err != nil {
 			return fmt.Errorf("disk %d: %w", slot, err)
 		}
 	}
-	p.run.Release()
+	if p.Job.partial == nil { // otherwise most of the space is yet to be used
+		p.run.Release()
+	}
 	p.View.Done, p.View.Copies = total, false
 	return cmp.Or(atomicfile.SyncDir(dir), p.publish(ctx))
 }

@@ -35,6 +35,9 @@ func CheckAdoptable(s *registry.Snapshot, disk string) error {
 			return api.Refuse("disk %s belongs to the VM %s: clone that VM, or delete it and keep its disks", disk, v.Name)
 		}
 	}
+	if observe.IsArriving(s, disk) {
+		return api.Refuse("disk %s is incomplete, because it had not arrived from its archive: restore its VM again", disk)
+	}
 	if _, discarded := s.Discards[disk]; discarded {
 		return api.Refuse("disk %s is being deleted: write --disk replicated for a new one", disk)
 	}

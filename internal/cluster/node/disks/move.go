@@ -41,7 +41,7 @@ func (w *diskMoving) target() volume.Disk { return volume.Parse(w.To) }
 func (dr *Drives) Move(ctx context.Context, name string, q client.DiskMoveRequest) (struct{}, error) {
 	_, s, v, err := dr.records.LoadVM(ctx, name)
 	if err == nil {
-		err = cmp.Or(observe.CheckNotProvisioning(s, v), checkDiskMove(v, q))
+		err = cmp.Or(observe.CheckNotProvisioning(s, v), observe.CheckArrived(s, v), checkDiskMove(v, q))
 	}
 	if err != nil {
 		return struct{}{}, err

@@ -57,6 +57,9 @@ func (fl *Filler) snapshotRequest(vm string, number uint64) tasks.Request {
 func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 	fl := w.filler
 	_, s, v, err := fl.records.LoadVM(ctx, w.VM)
+	if err == nil {
+		err = observe.CheckArrived(s, v)
+	}
 	if err != nil {
 		return err
 	}

@@ -195,7 +195,8 @@ func (sg *Storage) diskFiles(vm string) registry.DiskFiles {
 	files := registry.DiskFiles{Disks: map[string]registry.DiskFile{}}
 	for address, info := range list {
 		g := dir.Generation(address)
-		files.Disks[address] = registry.DiskFile{Size: uint64(info.Size()), Used: local.UsedBytes(info), Series: g.Series, Count: g.Count, SetAside: dir.FormerAddress(address)}
+		files.Disks[address] = registry.DiskFile{Size: uint64(info.Size()), Used: local.UsedBytes(info), Series: g.Series, Count: g.Count, SetAside: dir.FormerAddress(address),
+			Arriving: dir.IsArriving(address)}
 		if written := info.ModTime().UTC().Truncate(time.Second); written.After(files.Written) {
 			files.Written = written
 		}
@@ -232,7 +233,9 @@ func sameDisks(a, b registry.Storage) bool {
 	sameFindings := slices.Equal(a.Damage, b.Damage) && maps.Equal(a.Verified, b.Verified)
 	return sameFindings && maps.Equal(a.Checked, b.Checked) && maps.EqualFunc(a.VMs, b.VMs, func(x, y registry.DiskFiles) bool {
 		return x.Incomplete == y.Incomplete && x.Written.Equal(y.Written) && slices.Equal(x.Claims, y.Claims) &&
-			maps.EqualFunc(x.Disks, y.Disks, func(d, e registry.DiskFile) bool { return d.Size == e.Size && d.Open == e.Open })
+			maps.EqualFunc(x.Disks, y.Disks, func(d, e registry.DiskFile) bool {
+				return d.Size == e.Size && d.Open == e.Open && d.Arriving == e.Arriving
+			})
 	})
 }
 

@@ -53,7 +53,7 @@ func checkVerifiable(s *registry.Snapshot, v registry.VM, rate uint64) error {
 	case rate != 0 && (rate < checksum.LeastVerifyRate || rate > 1<<40):
 		return api.Refuse("a rate of %d bytes a second: choose 64K to 1T", rate)
 	}
-	return nil
+	return observe.CheckArrived(s, v)
 }
 
 // Start begins a verification. It returns the state from before, so that the client can tell the new run from the previous one.
@@ -137,7 +137,7 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 		}
 		_, waits := tasks.InTheWay(s, registry.Locks{Reads: v.Name})
 		settled := p.Status.State == control.Protected || p.Status.State == control.Solo && !v.FT
-		ready := !busy && !waits && settled
+		ready := !busy && !waits && settled && observe.ArrivalOf(s, v) == nil
 		next, due := nextVerification(hastened(s, v, now.UTC()), plan, runOf(s, p), ready, now.UTC())
 		if reflect.DeepEqual(next, s.Verifications[v.Name]) {
 			continue

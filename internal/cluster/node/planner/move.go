@@ -46,7 +46,7 @@ func (pl *Planner) checkMove(s *registry.Snapshot, v registry.VM, q client.MoveR
 	case q.From != "" && (q.Role != observe.RoleBackup || in.BackupOn(q.From) == cluster.NoCopy):
 		return api.Refuse("%s has no backup on %.64s to move: tandem ft status %s lists its backups", v.Name, q.From, v.Name)
 	}
-	return nil
+	return observe.CheckArrived(s, v)
 }
 
 // EndMoves records the outcome of the moves of the VMs whose primary is here.

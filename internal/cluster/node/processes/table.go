@@ -198,6 +198,11 @@ func (tb *Table) PipeHere(ctx context.Context, name string, _ url.Values) (net.C
 	return control.DialPipe(ctx, p.file("control.sock"))
 }
 
+// DialOrigin opens a connection over which a copy asks for the blocks that its disks lack.
+func (p Replica) DialOrigin(ctx context.Context) (net.Conn, error) {
+	return control.DialOrigin(ctx, p.file("control.sock"))
+}
+
 // DialArchive opens the connection over which a copy's VM is archived.
 func (p Replica) DialArchive(ctx context.Context) (net.Conn, error) {
 	return control.DialArchive(ctx, p.file("control.sock"))

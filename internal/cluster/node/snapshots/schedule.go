@@ -130,7 +130,7 @@ func (sc *Scheduler) KeepSnapshots(ctx context.Context, c *etcd.Client, s *regis
 		}
 		runsHere := in.Primary == cluster.Copy{Host: sc.records.Self(), State: cluster.Running}
 		gettingBackup := in.Count(cluster.Cloning, cluster.Syncing) > 0
-		if !runsHere || gettingBackup {
+		if !runsHere || gettingBackup || observe.ArrivalOf(s, v) != nil {
 			continue
 		}
 		if !sc.taking.Begin(v.Name) {

@@ -166,7 +166,7 @@ func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v registry.V
 			i.Running = &size
 		}
 	}
-	i.DiskCopies = observe.DiskCopies(s, v)
+	i.DiskCopies, i.Arrival = observe.DiskCopies(s, v), observe.ArrivalOf(s, v)
 	i.Verification = observe.VerificationOf(s, v)
 	i.Archive = observe.ArchiveOf(s, v, time.Now())
 	survey.Describe(&i, facts)

@@ -36,6 +36,9 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 	if f := s.Provisioning(old); f != nil && q.Snapshot == "" {
 		return registry.VM{}, api.Refuse("the disks of %s are not completely written: wait, or see tandem info %s", old.Name, old.Name)
 	}
+	if err := observe.CheckArrived(s, old); err != nil && q.Snapshot == "" {
+		return registry.VM{}, err
+	}
 	v := registry.VM{Name: q.Name, Revision: 1, Asked: 1, FT: old.FT, Made: time.Now().UTC(), Spec: old.Spec}
 	if q.FT != nil {
 		v.FT = *q.FT

@@ -257,6 +257,9 @@ func (ed *Editor) Delete(ctx context.Context, name string, query url.Values) (st
 	case "delete":
 		doomed = specs.AllReplicated(v)
 	case "", "keep":
+		if observe.ArrivalOf(s, v) != nil {
+			return struct{}{}, api.Refuse("the disks of %s are still arriving from its archive, and can't be kept without the VM: add --delete-disks, or wait until they have arrived", v.Name)
+		}
 	default:
 		return struct{}{}, api.Refuse("disks=%s: choose keep or delete", choice)
 	}

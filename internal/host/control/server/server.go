@@ -47,6 +47,7 @@ type Server struct {
 	card      atomic.Pointer[RoutedCard]
 	remains   atomic.Pointer[func() (control.Remains, error)]
 	archive   atomic.Pointer[func(net.Conn)]
+	origin    atomic.Pointer[func(net.Conn)]
 	under     *command // begun, not yet answered; the loop's
 
 	mu      sync.Mutex
@@ -76,7 +77,8 @@ func Listen(path string, wake func(), join Join) (*Server, error) {
 	mux.HandleFunc("GET /status", s.getStatus)
 	mux.HandleFunc("GET /console", s.getConsole)
 	mux.HandleFunc("GET /screen", s.getScreen)
-	mux.HandleFunc("GET /archive", s.getArchive)
+	mux.HandleFunc("GET /archive", stream(&s.archive, "this copy can't be archived"))
+	mux.HandleFunc("GET /origin", stream(&s.origin, "this copy has no disks from an archive"))
 	mux.HandleFunc("GET /remains", s.getRemains)
 	mux.HandleFunc("POST /frames", s.postFrames)
 	mux.HandleFunc("POST /identity", s.postIdentity)
