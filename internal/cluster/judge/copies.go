@@ -107,6 +107,9 @@ func plannerRemedy(plan cluster.Status, vm string) string {
 	if plan.Hold == cluster.BackingOff {
 		return "See why the last tries have failed with tandem events " + vm + "."
 	}
+	if plan.Hold == cluster.Arriving {
+		return "Keep " + vm + " running: it gets its backup when its disks are complete."
+	}
 	if plan.Hold != cluster.NoHost {
 		return ""
 	}
