@@ -311,6 +311,16 @@
         "disk": {"type":"string"}
         "size": {"type":"integer","format":"int64"}
         "hosts": {"items":{"type":"string"},"type":"array","description":"the hosts whose copies were current when the disk was detached"}
+    DiskArrival:
+      type: object
+      description: "DiskArrival says that a restored VM runs before its disks are complete, and so still depends on the archive."
+      required: ["host","done","total"]
+      properties:
+        "archive": {"type":"string","description":"its name; empty while the host is down"}
+        "host": {"type":"string"}
+        "done": {"type":"integer","format":"int64","description":"bytes that the disks have"}
+        "total": {"type":"integer","format":"int64","description":"an estimate of the bytes that they will have"}
+        "trouble": {"type":"string","description":"why the archive can't be read"}
     DiskChange:
       type: object
       description: "DiskChange records that a disk was attached, detached or moved."
@@ -872,7 +882,7 @@
       properties:
         "name": {"type":"string"}
         "action": {"type":"string","enum":["rewind","restore","take-back","continue","keep","leave","refuse"]}
-        "why": {"type":"string","description":"it is left out, or stays off"}
+        "why": {"type":"string","description":"it is left out, stays off, or serves late"}
         "moment": {"$ref":"#/components/schemas/Moment"}
         "partners": {"items":{"type":"string"},"type":"array","description":"the VMs of the plan with which it has exchanged packets"}
         "left_behind": {"items":{"type":"string"},"type":"array","description":"its partners that the plan does not take"}
@@ -1381,6 +1391,7 @@
         "filling": {"$ref":"#/components/schemas/Filling","description":"of its disks, under way or given up"}
         "schedule": {"$ref":"#/components/schemas/Schedule","description":"of its snapshots"}
         "disk_copies": {"items":{"$ref":"#/components/schemas/DiskCopy"},"type":"array","description":"each host's copies of the VM's replicated disks"}
+        "arrival": {"$ref":"#/components/schemas/DiskArrival","description":"while its disks still depend on the archive that it was restored from"}
         "verification": {"$ref":"#/components/schemas/Verification"}
         "archive": {"$ref":"#/components/schemas/ArchiveStatus"}
         "conditions": {"items":{"$ref":"#/components/schemas/Condition"},"description":"the worst first; the status and both answers follow from them","type":["array","null"]}

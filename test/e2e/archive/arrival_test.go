@@ -34,14 +34,16 @@ func TestServesBeforeItsDisks(t *testing.T) {
 	}
 	const mib, data = 2048, 120 // in sectors, and MiB
 	c.Count("a", "db", fmt.Sprintf("dd if=/dev/urandom of=/dev/vdb bs=1M count=%d oflag=direct 2>/dev/null; echo $?", data))
-	c.Protected("db")
-	c.Ask("a", "set", "db", "--archive", "offsite")
-	c.Archived("w", "db", time.Now())
-	write(100*mib+3, 2) // only the log has this
-	sums := map[int]int{}
+	sums := map[int]int{} // they are read before the base, because the replay fetches what the log has read
 	for _, at := range []int{0, 60, 100, 110, 119} {
 		sums[at] = sum("a", "db", at*mib, mib)
 	}
+	c.Count("a", "db", fmt.Sprintf("dd if=/dev/vdb of=/tmp/kept bs=512 skip=%d count=2 iflag=direct 2>/dev/null; echo $?", 100*mib+3))
+	write(100*mib+3, 2)
+	c.Protected("db")
+	c.Ask("a", "set", "db", "--archive", "offsite")
+	c.Archived("w", "db", time.Now())
+	c.Count("a", "db", fmt.Sprintf("dd if=/tmp/kept of=/dev/vdb bs=512 seek=%d oflag=direct 2>/dev/null; echo $?", 100*mib+3)) // only the log has this
 	isWhole := func(host, vm string) {
 		t.Helper()
 		for at, want := range sums {
