@@ -43,7 +43,7 @@ var Counted = regexp.MustCompile(`counted=(\d+)\.`)
 func (l *Lab) Count(host, vm, command string) int {
 	l.T.Helper()
 	con := l.Console(host, vm)
-	defer con.In.Close()
+	defer func() { _ = con.Cmd.Process.Kill() }() // the end of its input does not end it, and a console has room for 16 viewers
 	mark := fmt.Sprint(time.Now().UnixNano())
 	con.Ask("echo "+mark+"$((1+1))", mark+"2")
 	con.TypeLine("echo " + mark + "$((1+2)) counted=$(" + command + ").")
