@@ -103,7 +103,7 @@ func TestServesBeforeItsDisks(t *testing.T) {
 	sums[90] = sum("a", "db", 90*mib, mib)
 	c.PowerOff("a")
 	c.PowerOn("a")
-	c.Until("the VM's start", 2*time.Minute, func() bool { return c.IsRunning("w", "db") })
+	c.Until("the VM's start", 2*time.Minute, func() bool { return c.IsRunning("a", "db") })
 	c.Must(os.Rename(vault, vault+".away"))
 	c.Ask("a", "stop", "db", "--yes")
 	c.Must(os.Rename(vault+".away", vault))
