@@ -18,6 +18,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // Client asks a node's daemon.
@@ -347,9 +348,16 @@ func (c *Client) upgrade(ctx context.Context, path string) (net.Conn, error) {
 // maxMessage bounds a message of the stream, in bytes.
 const maxMessage = 4 << 20
 
+// streamSilence is a little longer than the time between a daemon's signs of life.
+const streamSilence = 12 * time.Second
+
 // Stream calls f with what happens, as the stream tells it, until ctx ends, f fails or
 // the daemon does. It begins with a reset.
 func (c *Client) Stream(ctx context.Context, f func(kind string, data []byte) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(streamSilence, func() { cancel(fmt.Errorf("the daemon has sent nothing for %v", streamSilence)) })
+	defer silence.Stop()
 	resp, err := c.do(ctx, "GET", "/stream", nil)
 	if err != nil {
 		return err
@@ -357,7 +365,7 @@ func (c *Client) Stream(ctx context.Context, f func(kind string, data []byte) er
 	defer resp.Body.Close()
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, maxMessage)
-	for kind := ""; lines.Scan(); {
+	for kind := ""; lines.Scan(); silence.Reset(streamSilence) {
 		switch name, value, _ := strings.Cut(lines.Text(), ": "); name {
 		case "event":
 			kind = value

@@ -161,6 +161,10 @@ type NodeInfo struct {
 	// Up, degraded, down or unknown; also of a witness.
 	Health string `json:"health,omitempty" jsonschema:"enum=up,enum=degraded,enum=down,enum=unknown"`
 
+	// Standing is the one word that sums up State and Health. Only a machine that is Gone can be removed.
+	Standing string `json:"standing,omitempty" jsonschema:"enum=up,enum=degraded,enum=down,enum=dead,enum=unknown"`
+	Gone     bool   `json:"gone,omitempty"`
+
 	Maintenance Maintenance `json:"maintenance,omitempty"` // of a host that is being evacuated; ready means safe to switch off
 	// Of a host that is being evacuated: the vm and address of each routed address that may still arrive through it.
 	Entrances []RoutedAddress `json:"entrances,omitempty" api:"opaque"`
@@ -182,6 +186,8 @@ type Info struct {
 	Trouble string `json:"trouble,omitempty"` // why the daemon cannot read the cluster's state
 	Voters  int    `json:"etcd_voters"`       // 0 for an external etcd
 	Heard   int    `json:"etcd_voters_heard"` // 0 for an external etcd
+
+	Starting bool `json:"starting,omitempty"` // the daemon has only just started, so its Trouble may pass
 
 	Health []Component `json:"health,omitempty"` // the health of the nodes, stores and switches
 	Tasks  []Task      `json:"tasks,omitempty"`  // those that have not ended

@@ -23,11 +23,28 @@ type Condition struct {
 	Evidence string        `json:"evidence,omitempty"`
 	Remedy   string        `json:"remedy,omitempty"`
 
+	Topic      Topic `json:"topic,omitempty" jsonschema:"enum=health,enum=console,enum=events,enum=disks,enum=snapshots,enum=archive"` // absent if nothing needs to be done
+	Obvious    bool  `json:"obvious,omitempty"`                                                                                        // it is on purpose, and the status says as much
+	Acceptable bool  `json:"acceptable,omitempty"`                                                                                     // it is ended by accepting it, instead of muting it
+
 	Host      string `json:"host,omitempty"`      // if it concerns only the copy on one host
 	Component string `json:"component,omitempty"` // kind and name of the component that has failed
 	Cause     string `json:"cause,omitempty"`     // that of another component, whose failure explains this condition
 	Muted     *Mute  `json:"muted,omitempty"`
 }
+
+// Topic says where to look for more about a condition.
+type Topic string
+
+// The topics.
+const (
+	TopicHealth    Topic = "health"
+	TopicConsole   Topic = "console"
+	TopicEvents    Topic = "events"
+	TopicDisks     Topic = "disks"
+	TopicSnapshots Topic = "snapshots"
+	TopicArchive   Topic = "archive"
+)
 
 // ConditionKind is listed in docs/reference/conditions.md.
 type ConditionKind string

@@ -17,6 +17,7 @@ const (
 	OutOfScope        Reason = "out-of-scope"       // the token is limited to other VMs
 	VMExists          Reason = "vm-exists"          // the name is taken
 	NeedsConfirmation Reason = "needs-confirmation" // the request is carried out only with force
+	Outdated          Reason = "outdated"           // the VM has another version than the one in If-Match
 	TaskConflict      Reason = "task-conflict"      // another task is using the VM
 	DeletionProtected Reason = "deletion-protected" // the VM has deletion protection
 	TokenRevoked      Reason = "token-revoked"      // a token of a cluster backup has been revoked since

@@ -83,14 +83,17 @@ type VMInfo struct {
 
 // VMStatus is what the cluster has observed of a VM.
 type VMStatus struct {
-	Protected bool      `json:"protected"`
-	Status    string    `json:"status"` // `protected`, or `not protected: ` and the reason
-	Detail    string    `json:"detail,omitempty"`
-	Epoch     uint64    `json:"epoch"`
-	Primary   *CopyInfo `json:"primary,omitempty"`
-	Backup    *CopyInfo `json:"backup,omitempty"`
-	Next      *CopyInfo `json:"next,omitempty"`
-	Failures  int       `json:"failures,omitempty"`
+	Protected bool   `json:"protected"`
+	Status    string `json:"status"`            // `protected`, or `not protected: ` and the reason
+	Stopped   bool   `json:"stopped,omitempty"` // it is off on purpose
+	Detail    string `json:"detail,omitempty"`
+	// Version changes whenever the VM's settings or schedules do. A request with an older one in the header If-Match is refused.
+	Version  string    `json:"version,omitempty"`
+	Epoch    uint64    `json:"epoch"`
+	Primary  *CopyInfo `json:"primary,omitempty"`
+	Backup   *CopyInfo `json:"backup,omitempty"`
+	Next     *CopyInfo `json:"next,omitempty"`
+	Failures int       `json:"failures,omitempty"`
 	// The address that the guest was seen to use; absent until the guest has sent a packet.
 	Address string `json:"guest_address,omitempty" jsonschema:"format=ipv4"`
 	Running *Size  `json:"running,omitempty"` // until it starts again, if its record has another

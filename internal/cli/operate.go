@@ -410,7 +410,7 @@ func (s *session) again(ctx context.Context) (net.Conn, error) {
 		if err == nil {
 			return conn, nil
 		}
-		if time.Now().After(end) {
+		if time.Now().After(end) || client.Missing(err) {
 			return nil, fmt.Errorf("the connection to the console of %s was lost: %w", s.vm, err)
 		}
 		select {

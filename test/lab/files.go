@@ -159,3 +159,14 @@ func Executable(t *testing.T, script string) string {
 
 // Building keeps tests that run beside each other from building the same twice.
 var Building sync.Mutex
+
+// GiveBIOS puts the firmware into a daemon's cache of downloads, because a lab has no route to a mirror.
+func (l *Lab) GiveBIOS(host string) {
+	file, err := debian.FetchFirmware(l.T.Context(), image.BIOS, debian.Options{})
+	if err == nil {
+		err = exec.Command("install", "-D", file, l.Path(host, "state", "downloads", "firmware", "bios.zip")).Run()
+	}
+	if err != nil {
+		l.T.Fatal(err)
+	}
+}

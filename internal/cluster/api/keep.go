@@ -14,3 +14,9 @@ func KeptFields(ctx context.Context) []string {
 	h, _ := ctx.Value(taskKey{}).(taskHeaders)
 	return strings.FieldsFunc(h.request.Get(client.KeepHeader), func(r rune) bool { return r == ',' || r == ' ' })
 }
+
+// IfMatch returns the version from which a request was made, or "" if it names none.
+func IfMatch(ctx context.Context) string {
+	h, _ := ctx.Value(taskKey{}).(taskHeaders)
+	return strings.Trim(h.request.Get("If-Match"), `"*`)
+}

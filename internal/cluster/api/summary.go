@@ -15,7 +15,12 @@ import (
 )
 
 // shownArguments are the arguments whose values can't be secrets. For all others, the audit trail records only the name.
-var shownArguments = strings.Fields(`agent archive as at bytes card evacuation force host image keep name node off path paths revoke role seconds size slot snapshot time to vm vms volume`)
+var shownArguments = strings.Fields(`agent archive as at branch bytes card cpus every_seconds evacuation force from host image keep memory name node off other_disks
+	path paths rate reason revoke role seconds service_port size slot snapshot time to vm vms volume`)
+
+// shownSettings are the same for a VM's settings. A check, a disk's address or a kernel's command line may hold a password.
+var shownSettings = strings.Fields(`allow archive archive_daily archive_keep archive_verify backups boot_order engine failover_time groups hang_timeout host host_cpus
+	labels max_delay max_lag memory_target more_networks network on_check_failure on_crash on_divergence on_poweroff service_address spread start_order start_timeout timeout`)
 
 // tokenSecret matches a whole token that a user has given by mistake instead of a name.
 var tokenSecret = regexp.MustCompile(`(` + regexp.QuoteMeta(tokenPrefix) + `\w*)\.\w*`)
@@ -89,12 +94,19 @@ func queryValue(value string) any {
 	return value
 }
 
-// settingNames lists the settings of a request, with the values of those that are switches.
+// settingNames lists the settings of a request, with the values of those that can't be secrets.
 func settingNames(settings map[string]any) string {
 	names := slices.Sorted(maps.Keys(settings))
 	for i, name := range names {
-		if on, isSwitch := settings[name].(bool); isSwitch {
-			names[i] = fmt.Sprint(name, ":", on)
+		switch value := settings[name].(type) {
+		case bool:
+			names[i] = fmt.Sprint(name, ":", value)
+		case float64:
+			names[i] = fmt.Sprintf("%s:%.0f", name, value)
+		case string, []any:
+			if slices.Contains(shownSettings, name) {
+				names[i] = fmt.Sprint(name, ":", value)
+			}
 		}
 	}
 	return strings.Join(names, " ")

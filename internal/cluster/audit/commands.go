@@ -3,6 +3,7 @@
 package audit
 
 import (
+	"net/url"
 	"path"
 	"regexp"
 	"slices"
@@ -74,13 +75,23 @@ func (c Command) match(route string) (names []string, matches bool) {
 	}
 	for i := range want {
 		if strings.HasPrefix(want[i], "{") {
-			names = append(names, got[i])
+			names = append(names, readable(got[i]))
 		} else if want[i] != got[i] {
 			return nil, false
 		}
 	}
 	return names, true
 }
+
+// readable decodes a part of a path, unless the result could pass for several words.
+func readable(part string) string {
+	if name, err := url.PathUnescape(part); err == nil && plainName.MatchString(name) {
+		return name
+	}
+	return part
+}
+
+var plainName = regexp.MustCompile(`^[\w./:+@=-]+$`)
 
 func (c Command) fits(arguments []string) bool {
 	if c.Argument == anyArgument {

@@ -39,11 +39,16 @@ type Finding struct {
 
 	// PlannerRemedy says how to lift the constraint that keeps the planner from placing a copy. It replaces the kind's remedy.
 	PlannerRemedy string
+	// Passing says that the cluster is already doing what is needed. Such a finding has no remedy, and neither has a Transient kind.
+	Passing bool
 }
 
 // remedy returns the remedy of a finding about a VM, with the names filled in.
 func (f Finding) remedy(vm string) string {
 	m := Of(f.Kind)
+	if f.Passing || m.Is(Transient) {
+		return f.PlannerRemedy
+	}
 	names := []string{"{vm}", vm, "{subject}", f.Subject, "{host}", f.Host}
 	for name, value := range f.Values {
 		names = append(names, "{"+name+"}", value)
@@ -68,6 +73,10 @@ func New(vm string, f Finding) client.Condition {
 		Host:      f.Host,
 		Component: f.Component,
 		Cause:     f.Cause,
+	}
+	m := Of(f.Kind)
+	if c.Obvious, c.Acceptable = m.Is(Obvious) && m.Severity == info, m.Is(Acceptable); m.Severity != info {
+		c.Topic = cmp.Or(m.Topic, client.TopicHealth)
 	}
 	if len([]rune(c.Summary)) > longestSummary {
 		c.Evidence = c.Text()

@@ -244,3 +244,16 @@ func TestRemedy(t *testing.T) {
 		}
 	}
 }
+
+// A remedy is also read where there is no command line, so it names a flag only within a whole command. What passes by itself has none.
+func TestRemediesSuitEveryReader(t *testing.T) {
+	command := regexp.MustCompile(`tandem [^,.;]*`)
+	for _, m := range Table {
+		for _, variant := range append(slices.Collect(maps.Keys(m.Variants)), "") {
+			remedy := New("db", Finding{Kind: m.Kind, Variant: variant}).Remedy
+			if strings.Contains(command.ReplaceAllString(remedy, ""), "--") || m.Is(Transient) && remedy != "" {
+				t.Errorf("%s has the remedy %q", m.Kind, remedy)
+			}
+		}
+	}
+}

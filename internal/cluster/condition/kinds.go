@@ -20,7 +20,8 @@ type Meaning struct {
 	Affects  Question     // the answers that become no, or unknown if there is a Doubt
 	Doubt    client.Doubt // why those answers are unknown
 	Traits   Trait
-	Message  notify.Kind // the kind of notification that reports the condition
+	Topic    client.Topic // the default is the health of the components
+	Message  notify.Kind  // the kind of notification that reports the condition
 
 	// Supersedes hides the VM's findings that have all of these traits, because they mean nothing beside this condition.
 	Supersedes Trait
@@ -106,7 +107,7 @@ const (
 )
 
 // Trait is a set of properties of a kind.
-type Trait uint8
+type Trait uint16
 
 // The traits.
 const (
@@ -118,6 +119,7 @@ const (
 	Probed                       // the condition comes from testing the guest, which needs a running primary
 	OfCheck                      // the subject is the name of one of the VM's checks
 	ClientPath                   // clients may not reach the guest although a server's own tests pass
+	Acceptable                   // the operator confirms the new state, instead of muting the condition
 )
 
 // Is reports whether the kind has a trait.

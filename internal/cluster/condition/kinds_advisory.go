@@ -2,7 +2,10 @@
 
 package condition
 
-import "tandem/internal/cluster/notify"
+import (
+	"tandem/client"
+	"tandem/internal/cluster/notify"
+)
 
 // These conditions need attention or explain something, but leave the VM protected.
 var (
@@ -31,7 +34,7 @@ var (
 		Guide:  "run/cluster.md#make-the-failover-faster", Commands: []string{"tandem ft status VM  # which machine is slow", seeDoctor}})
 	FewBackups = advisoryKinds.declare("few-backups", Meaning{Severity: warning, Message: notify.Attention,
 		Means:  "The VM has fewer backups than it should have.",
-		Remedy: "Bring back a host that is down, or lower --backups.",
+		Remedy: "Bring back a host that is down, or run tandem set {vm} --backups 1.",
 		Guide:  "run/failures.md#a-server-is-down", Commands: []string{seeNodes, seeEvents, awaitProtection}})
 	ChangePending = advisoryKinds.declare("change-pending", Meaning{Severity: warning, Message: notify.Attention,
 		Means:  "A change of a disk, a disc, a link or the memory target is stored, and the guest is not known to have it yet.",
@@ -46,7 +49,7 @@ var (
 	LinkLimits = advisoryKinds.declare("link-limits", Meaning{Severity: info, Traits: Outside,
 		Means:  "The guest is slowed down, because it writes faster than the link to its backup carries.",
 		Remedy: "Use a faster link."})
-	GuestFrozen = advisoryKinds.declare("guest-frozen", Meaning{Severity: warning, Traits: Outside, Message: notify.GuestFrozen,
+	GuestFrozen = advisoryKinds.declare("guest-frozen", Meaning{Severity: warning, Topic: client.TopicConsole, Traits: Outside, Message: notify.GuestFrozen,
 		Means:  "The guest's agent has not confirmed a thaw after a snapshot.",
 		Remedy: "Thaw its file systems in the guest, or run tandem reset {vm}.",
 		Guide:  "data/snapshots.md#a-guest-that-stays-frozen", Commands: []string{seeConsole, "fsfreeze --unfreeze /  # in the guest, for each file system"}})
@@ -56,7 +59,7 @@ var (
 		Guide:  "data/disks.md#enlarge-add-or-remove-a-disk", Commands: []string{seeInfo, "tandem disk resize VM 0 40G  # the disk's number and its new size"}})
 	FalseAlarms = advisoryKinds.declare("false-alarms", Meaning{Severity: warning, Message: notify.Attention,
 		Means:  "Copies that were only slow have been taken for dead, so the VM runs with a longer timeout than its settings ask for. This ends after 10 calm minutes.",
-		Remedy: "Take load off the servers and their network, reserve CPUs with --host-cpus, or choose a longer --failover-time.",
+		Remedy: "Take load off the servers and their network, reserve CPUs with tandem set {vm} --host-cpus, or wait longer with tandem set {vm} --failover-time.",
 		Guide:  "run/cluster.md#false-alarms", Commands: []string{seeEvents, "tandem set VM --failover-time 500ms  # also while it runs"}})
 	CardUnplugged = advisoryKinds.declare("card-unplugged", Meaning{Severity: info, Traits: Outside,
 		Means:  "An operator has taken the link of a network card down. The guest is not reset for its checks meanwhile.",

@@ -10,11 +10,11 @@ import (
 // Clients are not served.
 var (
 	CheckFailing = guestKinds.declare("check-failing", Meaning{
-		Severity: critical, Status: StatusServiceDown, Affects: Guest, Traits: Probed | InGuest | OfCheck, Message: notify.Down,
+		Severity: critical, Topic: client.TopicConsole, Status: StatusServiceDown, Affects: Guest, Traits: Probed | InGuest | OfCheck, Message: notify.Down,
 		Means:  "A check or the service port gets a wrong answer, or no longer gets one.",
 		Remedy: "Look at the service in the guest with tandem console {vm}.",
 		Guide:  "run/monitoring.md#check-the-service", Commands: []string{seeTests, seeConsole, resetIfHung}})
-	GuestSilent = guestKinds.declare("guest-silent", Meaning{Severity: critical, Status: StatusServiceDown, Affects: Guest, Traits: Probed | InGuest, Message: notify.Down,
+	GuestSilent = guestKinds.declare("guest-silent", Meaning{Severity: critical, Topic: client.TopicConsole, Status: StatusServiceDown, Affects: Guest, Traits: Probed | InGuest, Message: notify.Down,
 		Means:    "The guest no longer answers at its address.",
 		Remedy:   "Look at the guest with tandem console {vm}, and at its DHCP server.",
 		Variants: Variants{OnRoutedCard: useRoutedAddress, WithoutLink: plugIn},
@@ -40,21 +40,21 @@ var (
 	CheckSilent = guestKinds.declare("check-silent", Meaning{
 		Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtPort, Traits: Probed | InGuest | OfCheck, Message: notify.Unknown,
 		Means:  "A check or the service port has never answered, or only through a router.",
-		Remedy: "Check the service and the guest's firewall. If that drops the hosts, use --check-command or run tandem ft accept {vm}.",
+		Remedy: "Check the service and the guest's firewall. If that drops the hosts, check from inside with tandem set {vm} --check-command, or run tandem ft accept {vm}.",
 		Guide:  "run/monitoring.md#check-the-service", Commands: []string{seeTests, addCommandCheck, accept}})
 	CheckImpossible = guestKinds.declare("check-impossible", Meaning{
 		Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtPort, Traits: Probed | InGuest | OfCheck, Message: notify.Unknown,
 		Means:    "A check could not run: no host is sure to reach this guest and no other machine, the agent does not run its command, or its secret is missing.",
-		Remedy:   "Give the hosts an address in the guest's subnet, or use --check-command.",
+		Remedy:   "Give the hosts an address in the guest's subnet, or check from inside with tandem set {vm} --check-command.",
 		Variants: Variants{CommandNotRun: repairCommand},
 		Guide:    "run/monitoring.md#check-the-service", Commands: []string{seeTests, addCommandCheck, accept}})
 	AddressChanged = guestKinds.declare("address-changed", Meaning{
-		Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtAddress, Traits: Probed | InGuest | Outside | ClientPath, Message: notify.Unknown,
+		Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtAddress, Traits: Probed | InGuest | Outside | ClientPath | Acceptable, Message: notify.Unknown,
 		Means:  "The guest has a new address, or has left a VLAN.",
 		Remedy: "If clients know the new address, run tandem ft accept {vm}.",
 		Guide:  "run/monitoring.md#accept-a-vm-that-is-unproven", Commands: []string{seeTests, accept}})
 	NotRecovered = guestKinds.declare("not-recovered", Meaning{
-		Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtNoAddress, Traits: Probed | InGuest, Message: notify.Unknown,
+		Severity: warning, Topic: client.TopicConsole, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtNoAddress, Traits: Probed | InGuest, Message: notify.Unknown,
 		Means:  "The guest was down, and has not answered since.",
 		Remedy: "Look at the guest with tandem console {vm}.",
 		Guide:  "run/monitoring.md#check-the-service", Commands: []string{seeTests, seeConsole, resetIfHung}})

@@ -2,12 +2,15 @@
 
 package condition
 
-import "tandem/internal/cluster/notify"
+import (
+	"tandem/client"
+	"tandem/internal/cluster/notify"
+)
 
 // The VM does not run, or its guest has crashed.
 var (
 	GuestCrashed = vmKinds.declare("guest-crashed", Meaning{
-		Severity: critical, Status: StatusCrashed, Affects: Guest, Traits: InGuest, Message: notify.Down, Supersedes: Probed | Transient,
+		Severity: critical, Topic: client.TopicConsole, Status: StatusCrashed, Affects: Guest, Traits: InGuest, Message: notify.Down, Supersedes: Probed | Transient,
 		Means:    "The guest's kernel has panicked, or its watchdog has expired.",
 		Remedy:   "Read its last messages with tandem console {vm}, and then run tandem reset {vm}.",
 		Guide:    "run/failures.md#when-a-guest-crashes",
@@ -15,7 +18,7 @@ var (
 	Off = vmKinds.declare("off", Meaning{Severity: info, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Obvious, Supersedes: Probed,
 		Means: "The VM is off on purpose."})
 	PoweredOff = vmKinds.declare("powered-off", Meaning{
-		Severity: warning, Status: StatusNotRunning, Affects: Guest | Failover, Message: notify.PoweredOff, Supersedes: Probed,
+		Severity: warning, Topic: client.TopicEvents, Status: StatusNotRunning, Affects: Guest | Failover, Message: notify.PoweredOff, Supersedes: Probed,
 		Means:  "A guest with fault tolerance or a check has powered off, and nobody asked the cluster for that.",
 		Remedy: "Run tandem start {vm}, or tandem stop {vm} if it should stay off.",
 		Guide:  "run/monitoring.md#reboot-or-start-a-guest-automatically", Commands: []string{seeEvents, "tandem start VM  # boot it again"}})
@@ -30,7 +33,7 @@ var (
 		Remedy: "Bring that store or switch back. The VM then continues by itself.",
 		Guide:  "run/failures.md#failures-with-a-store-or-a-switch", Commands: []string{seeEvents}})
 	NotRunning = vmKinds.declare("not-running", Meaning{
-		Severity: critical, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Obvious, Message: notify.Down, Supersedes: Probed,
+		Severity: critical, Topic: client.TopicEvents, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Obvious, Message: notify.Down, Supersedes: Probed,
 		Means:  "The VM should run, but no copy does.",
 		Remedy: "See why with tandem events {vm}.",
 		Guide:  "run/failures.md#all-machines-have-lost-power", Commands: []string{seeWait, seeEvents}})
@@ -90,7 +93,7 @@ var (
 		Means:  "etcd would lose its quorum with one more host, usually because the witness is down or missing.",
 		Remedy: "Bring back the machine that is down, or add a witness.",
 		Guide:  "run/failures.md#failures-with-two-servers-and-a-witness", Commands: []string{seeNodes}})
-	NoBackup = vmKinds.declare("no-backup", Meaning{Severity: warning, Status: StatusNeedsBackup, Affects: Failover, Traits: Obvious, Message: notify.Unprotected,
+	NoBackup = vmKinds.declare("no-backup", Meaning{Severity: warning, Topic: client.TopicEvents, Status: StatusNeedsBackup, Affects: Failover, Traits: Obvious, Message: notify.Unprotected,
 		Means:  "The VM has no backup.",
 		Impact: withoutBackup,
 		Remedy: "Bring back a host that is down; tandem events {vm} shows what was tried.",

@@ -30,6 +30,7 @@ func Sum(i *client.VMStatus, p Proofs) {
 		status = StatusNoWitness
 	}
 	i.Status = string(status)
+	i.Stopped = i.Conditions.Has(Off)
 	i.Protected = status == StatusProtected
 	i.GuestAnswers = Answer(Guest, i.Conditions, p.Guest)
 	i.FailoverWorks = failoverAnswer(i.Conditions, p)

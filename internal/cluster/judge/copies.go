@@ -21,18 +21,23 @@ func copyRules(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 	if plan.Word == cluster.IsStarting && backupCannotStart(i) {
 		plan.Word, plan.Hold = cluster.NeedsBackup, cluster.NoHold
 	}
-	add := func(kind client.ConditionKind, summary string, evidence ...string) {
-		list = append(list, condition.Finding{Kind: kind, Summary: summary, Evidence: client.Joined(evidence...), PlannerRemedy: plannerRemedy(plan, i.Name)})
-	}
 	lost, why := lostMachines(i), client.Joined(plan.Why(), f.Obstacle)
+	passing := plan.Hold == cluster.InProgress && lost == "" && i.Failures == 0
+	add := func(kind client.ConditionKind, summary string, evidence ...string) {
+		list = append(list, condition.Finding{Kind: kind, Summary: summary, Evidence: client.Joined(evidence...), PlannerRemedy: plannerRemedy(plan, i.Name), Passing: passing})
+	}
 
 	switch plan.Word {
 	case cluster.NotRunning:
 		switch cannotStart := f.due && plan.Hold == cluster.NoHost; {
 		case f.unasked && (i.FT || i.Spec.HasCheck()):
 			add(condition.PoweredOff, "the guest powered off, and nobody asked for that")
+		case plan.Hold == cluster.GuestOff && f.prepared:
+			add(condition.Off, "the VM starts when its disks are ready")
 		case !i.Power || i.Off() && !cannotStart:
 			add(condition.Off, "the VM is not running", why)
+		case passing:
+			add(condition.NotRunning, "the VM is starting", f.Obstacle)
 		default:
 			add(condition.NotRunning, "the VM is not running", lost, why)
 		}
@@ -97,8 +102,8 @@ var constraintRemedies = map[cluster.Constraint]string{
 	cluster.Unfit:          "Repair the network or the storage of {host}.",
 	cluster.SameDomain:     "Add a server in another failure domain, or run tandem set {vm} --spread prefer.",
 	cluster.SameGroup:      "Add a server, or change the groups with tandem set {vm} --group.",
-	cluster.NoMemory:       "Stop a VM on {host}, lower the --memory of {vm}, or offer more with tandem node --memory. A VM needs 128M beside its own.",
-	cluster.NoCPU:          "Stop a VM on {host}, or lower the --cpus of {vm}.",
+	cluster.NoMemory:       "Stop a VM on {host}, give {vm} less memory, or offer more with tandem node --memory. A VM needs 128M beside its own.",
+	cluster.NoCPU:          "Stop a VM on {host}, or give {vm} fewer CPUs.",
 	cluster.NoSpace:        "Delete snapshots or old disks on {host}, or enlarge its file system.",
 }
 

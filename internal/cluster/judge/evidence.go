@@ -35,6 +35,9 @@ func (ev *vmEvidence) addEvidence(i *registry.VMInfo) {
 
 func observation(host string, f registry.Finding) client.Observation {
 	o := client.Observation{Test: f.Test, Check: f.Check, Host: host, Card: f.Card, VLAN: f.VLAN, Result: f.Result, Detail: f.Detail, Passed: f.At}
+	if f.Result == client.Ignored && f.Refused && (f.Test == client.TestCheck || f.Test == client.TestPort) { // the guest has answered, and wrongly
+		o.Result = client.Failed
+	}
 	if f.Station.IP.IsValid() {
 		o.Detail = fmt.Sprintf("%s at %s", f.Station.IP, f.Station.MAC)
 	}

@@ -113,6 +113,7 @@ func (n *Node) routes() (routes []api.Route) {
 		{Pattern: "GET /v1/vms/{name}/recording", Summary: "Record a running VM", Command: "record", Role: client.Operate, Scoped: own, Inside: access.Always("record a VM, because a recording holds the guest's memory"),
 			Serve: joining(n.relay.Recording)},
 		{Pattern: "POST /v1/vms/{name}/move", Summary: "Move a copy to another host (live migration)", Command: "migrate", Role: client.Operate, Scoped: own, Inside: never, Do: retrying(api.NamedWithBody(n.mover.Move))},
+		{Pattern: "GET /v1/vms/{name}/moves", Summary: "List the moves of a VM's copies that are possible now", Role: client.View, Scoped: own, Do: api.Named(n.planner.PossibleMoves)},
 		{Pattern: "GET /v1/vms/{name}/move-gaps", Summary: "Show whether a move would interrupt the VM's protection", Role: client.View, Scoped: own, Do: api.NamedWithQuery(n.planner.MoveGaps)},
 		{Pattern: "POST /v1/vms/{name}/resize", Summary: "Grow a disk of a VM", Command: "disk resize", Role: client.Operate, Scoped: own, Inside: never, Do: api.NamedWithBody(n.drives.Resize)},
 		{Pattern: "POST /v1/vms/{name}/memory", Summary: "Ask a guest to use only part of its memory (ballooning)", Command: "memory", Role: client.Operate, Scoped: own, Inside: never, Do: api.NamedWithBody(n.editor.SetMemoryTarget)},
@@ -189,7 +190,7 @@ func AuditCommands(routes []api.Route) audit.Commands {
 
 // apiServer serves the routes within the limits of each token.
 func (n *Node) apiServer() *api.Server {
-	return api.New(n.routes(), web.Handler(), n.gate.FindToken, n.trail.Note).Awaiting(n.gate.Unread)
+	return api.New(n.versioned(n.routes()), web.Handler(), n.gate.FindToken, n.trail.Note).Awaiting(n.gate.Unread)
 }
 
 // serveAPI opens the socket, in place of one that a daemon before us left, and the

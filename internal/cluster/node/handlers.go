@@ -18,6 +18,7 @@ import (
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 	"tandem/internal/services/viewer"
@@ -166,4 +167,26 @@ func joining(open relay.Opener) http.HandlerFunc {
 		defer context.AfterFunc(ctx, func() { far.Close() })()
 		control.Splice(near, far)
 	}
+}
+
+// versioned has each route that changes a VM refuse a request that was made from another version of it.
+func (n *Node) versioned(routes []api.Route) []api.Route {
+	for i, route := range routes {
+		if method, path, _ := strings.Cut(route.Pattern, " "); method == http.MethodGet || route.Do == nil || !strings.HasPrefix(path, "/v1/vms/{name}") {
+			continue
+		}
+		routes[i].Do = func(r *http.Request) (any, error) {
+			if api.IfMatch(r.Context()) == "" {
+				return route.Do(r)
+			}
+			_, s, v, err := n.records.LoadVM(r.Context(), r.PathValue("name"))
+			if err == nil { // otherwise the route knows whether it can do without the records
+				if err := observe.CheckVersion(r.Context(), s, v); err != nil {
+					return nil, err
+				}
+			}
+			return route.Do(r)
+		}
+	}
+	return routes
 }

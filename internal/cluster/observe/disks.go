@@ -267,7 +267,7 @@ func WrittenAt(t time.Time) string {
 	if t.IsZero() {
 		return "an unknown time"
 	}
-	return t.Local().Format(time.DateTime + " MST")
+	return t.UTC().Format(time.DateTime + " UTC")
 }
 
 // SetAsideCopies describes the copies of a VM's disks that were set aside, until they are deleted or adopted.

@@ -13,7 +13,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/condition"
 )
 
 func (f *fake) archiveRoutes() []api.Route {
@@ -73,97 +72,97 @@ func (f *fake) putBack(_ context.Context, q client.PutBackRequest) (r client.Put
 
 // putFileBack confirms what a dry run has listed, and then undoes that.
 func putFileBack(b *browser) {
-	b.click("#files tbody .put-back")
-	b.shows("dialog", "/<b>etc/ransom")
-	b.click("#ask-force")
-	b.shot("archive-put-back")
-	b.click("#ask-yes")
-	b.shows("#put-back", `branch "1", removes false, undoes false, forces true`)
-	b.shot("archive-put-back-done")
-	b.click("#put-back-undo")
-	b.shows("dialog", "(content, mode)")
-	b.click("#ask-yes")
-	b.shows("#put-back", `branch "", removes true, undoes true, forces false, /resolved`)
+	b.Click("#files tbody .put-back")
+	b.Shows("dialog", "/<b>etc/ransom")
+	b.Click("#ask-force")
+	b.Shot("archive-put-back")
+	b.Click("#ask-yes")
+	b.Shows("#put-back", `branch "1", removes false, undoes false, forces true`)
+	b.Shot("archive-put-back-done")
+	b.Click("#put-back-undo")
+	b.Shows("dialog", "(content, mode)")
+	b.Click("#ask-yes")
+	b.Shows("#put-back", `branch "", removes true, undoes true, forces false, /resolved`)
 }
 
 // browseFiles enters a directory, finds the links of its downloads, puts a file back, and follows a link that leads nowhere.
 func browseFiles(b *browser) {
-	b.click("#archive-file")
-	b.shows("#files", "tandem cannot find or read")
-	b.shot("archive-files")
-	b.click("#files tbody tr:first-child button")
-	b.shows("#files", "disk1p1 was last mounted at /<b>etc")
-	b.until(`new URL(document.querySelector('#files tbody a').href).searchParams.get('path') === '/<b>etc/M\\xfcller.txt'`)
-	b.until(`/archive.tar\?.*branch=1/.test(document.querySelector('#files-tar').href)`)
-	b.shot("archive-files-etc")
+	b.Click("#archive-file")
+	b.Shows("#files", "tandem cannot find or read")
+	b.Shot("archive-files")
+	b.Click("#files tbody tr:first-child button")
+	b.Shows("#files", "disk1p1 was last mounted at /<b>etc")
+	b.Until(`new URL(document.querySelector('#files tbody a').href).searchParams.get('path') === '/<b>etc/M\\xfcller.txt'`)
+	b.Until(`/archive.tar\?.*branch=1/.test(document.querySelector('#files-tar').href)`)
+	b.Shot("archive-files-etc")
 	putFileBack(b)
-	b.click("#files-up")
-	b.shows("#files", "usr/bin")
-	b.click("#files tbody tr:last-child button")
-	b.shows("#files", "have no such path")
-	b.click("#files-close")
+	b.Click("#files-up")
+	b.Shows("#files", "usr/bin")
+	b.Click("#files tbody tr:last-child button")
+	b.Shows("#files", "have no such path")
+	b.Click("#files-close")
 }
 
 // archived gives a VM an archive, picks a moment on its timeline, browses its files, and makes a second VM.
 func archived(t *testing.T, b *browser) {
 	f := newFake(t)
-	b.ask("Emulation.setTimezoneOverride", object{"timezoneId": "Europe/Berlin"}, nil)
-	defer b.ask("Emulation.setTimezoneOverride", object{"timezoneId": ""}, nil)
+	b.Ask("Emulation.setTimezoneOverride", object{"timezoneId": "Europe/Berlin"}, nil)
+	defer b.Ask("Emulation.setTimezoneOverride", object{"timezoneId": ""}, nil)
 	f.visitWithFirmware(b, client.Admin, "web")
-	b.click("#archive-choose")
-	b.choose("#ask-archive", "offsite")
-	b.click("#ask-yes")
-	b.until("!document.querySelector('dialog')")
+	b.Click("#archive-choose")
+	b.Choose("#ask-archive", "offsite")
+	b.Click("#ask-yes")
+	b.Until("!document.querySelector('dialog')")
 	f.mu.Lock()
 	f.vms[0]["archive"] = client.ArchiveStatus{Name: "offsite", Saved: f.began, Traffic: client.ArchiveTraffic{Since: f.began, Puts: 7},
 		Risks: []client.ArchiveRisk{{Kind: client.RiskSecondWriter, Text: "another VM with this name has written to the archive too"}}}
 	f.hub.Publish("vm", f.vms[0])
 	f.mu.Unlock()
-	b.shows("#archive", "would be lost with the cluster")
-	b.shows("#archive", "tandem archive confirm offsite")
-	b.shows("#archive", "another VM with this name")
-	b.shows("#archive", "7 uploads")
-	b.shows("#archive-branch", "<i>old</i>")
-	b.shows("#archive-line", "disk writes, up to")
-	b.until("!!document.querySelector('#archive-line .incident')")
-	b.eval("window.barWidth = () => [...document.querySelectorAll('#archive-line .activity')].at(-2).width.baseVal.value; window.before = barWidth()")
-	b.click("#zoom-in")
-	b.until("barWidth() > 3 * before")
-	b.shot("archive-zoomed")
-	b.click("#zoom-all")
-	b.choose("#archive-branch", "1")
-	b.shows("#archive-line", "disk writes: not recorded")
+	b.Shows("#archive", "would be lost with the cluster")
+	b.Shows("#archive", "tandem archive confirm offsite")
+	b.Shows("#archive", "another VM with this name")
+	b.Shows("#archive", "7 uploads")
+	b.Shows("#archive-branch", "<i>old</i>")
+	b.Shows("#archive-line", "disk writes, up to")
+	b.Until("!!document.querySelector('#archive-line .incident')")
+	b.Eval("window.barWidth = () => [...document.querySelectorAll('#archive-line .activity')].at(-2).width.baseVal.value; window.before = barWidth()")
+	b.Click("#zoom-in")
+	b.Until("barWidth() > 3 * before")
+	b.Shot("archive-zoomed")
+	b.Click("#zoom-all")
+	b.Choose("#archive-branch", "1")
+	b.Shows("#archive-line", "disk writes: not recorded")
 	for typed, refusal := range map[string]string{"2026-10-25T02:30:07": "occurs twice", "2026-03-29T02:30:07": "does not exist"} {
-		b.choose("#archive-time", typed)
-		b.click("#rewind-as")
-		b.shows("#toasts", refusal)
+		b.Choose("#archive-time", typed)
+		b.Click("#rewind-as")
+		b.Shows("#toasts", refusal)
 	}
-	b.eval(`{ const line = document.querySelector('#archive-line'), box = line.getBoundingClientRect();
+	b.Eval(`{ const line = document.querySelector('#archive-line'), box = line.getBoundingClientRect();
 		line.dispatchEvent(new MouseEvent('click', { clientX: box.left + box.width / 10 })); document.querySelector('#toasts').replaceChildren() }`)
-	b.shot("archive")
+	b.Shot("archive")
 	browseFiles(b)
-	b.click("#rewind-as")
-	b.click("#ask-yes")
-	b.shows("#toasts", "web-before is as web was at")
-	b.click("#rewind")
-	b.shows("dialog", "it has talked to <b>app, db")
-	b.shot("archive-rewind")
-	b.click("#ask-yes")
-	b.until("!document.querySelector('dialog')")
+	b.Click("#rewind-as")
+	b.Click("#ask-yes")
+	b.Shows("#toasts", "web-before is as web was at")
+	b.Click("#rewind")
+	b.Shows("dialog", "it has talked to <b>app, db")
+	b.Shot("archive-rewind")
+	b.Click("#ask-yes")
+	b.Until("!document.querySelector('dialog')")
 	f.mu.Lock()
-	f.vms[0]["power"], f.vms[0]["conditions"] = false, client.Conditions{{Kind: condition.Replaced, Evidence: "it was restored elsewhere"}}
+	f.vms[0]["power"], f.vms[0]["succession"] = false, client.Succession{Replaced: &client.Replacement{}}
 	f.hub.Publish("vm", f.vms[0])
 	f.mu.Unlock()
-	b.click("#do-start")
-	b.shows("dialog", "it was restored elsewhere")
-	b.click("#ask-yes")
-	b.shows("#toasts", "web is being started")
+	b.Click("#do-start")
+	b.Shows("dialog", "was restored elsewhere at 2026-03-01 11:00:00 .*web --start")
+	b.Click("#ask-yes")
+	b.Shows("#toasts", "web is being started")
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	nearest := f.began.Add(-600 * time.Minute).UTC().Format("2006-01-02T15:04:05.000Z")
 	if want := []string{`PATCH /v1/vms/web {"settings":{"archive":"offsite"}}`, `POST /v1/vms/web/rewind {"time":"` + nearest + `","branch":"1","start":true,"as":"web-before"}`,
 		`POST /v1/rewinds {"time":"` + nearest + `","start":true,"vms":[{"name":"web","branch":"1"},{"name":"<b>app"},{"name":"db"}],"yes":true,"boot":false}`,
-		`PATCH /v1/vms/web {"power":true,"force":true}`}; !slices.Equal(f.asked, want) {
+		`PATCH /v1/vms/web {"power":true}`, `PATCH /v1/vms/web {"power":true,"force":true}`}; !slices.Equal(f.asked, want) {
 		t.Errorf("the page asked for\n%s\ninstead of\n%s", strings.Join(f.asked, "\n"), strings.Join(want, "\n"))
 	}
 }

@@ -101,7 +101,7 @@ func (f *fake) state() {
 		vm("<b>old</b>", false, true, false, "not protected: not running", "", 2, nil, nil),
 	}
 	node := func(name, address, state, etcd string, left int64, primaries, backups int) object {
-		return object{"name": name, "address": address, "joined": "2026-01-01T00:00:00Z", "state": state, "cpus": 16, "memory": int64(64 << 30), "memory_left": left,
+		return object{"name": name, "address": address, "joined": "2026-01-01T00:00:00Z", "state": state, "standing": state, "cpus": 16, "memory": int64(64 << 30), "memory_left": left,
 			"primaries": primaries, "backups": backups, "etcd": etcd, "domain": "rack-" + name[len(name)-1:]}
 	}
 	for at, found := range [][]condition.Finding{
@@ -113,13 +113,14 @@ func (f *fake) state() {
 	} {
 		f.vms[at]["conditions"] = condition.List(f.vms[at]["name"].(string), found)
 	}
+	f.vms[4]["stopped"] = true
 	f.vms[1]["more_backups"] = []object{copyOf("host3", "cloning")}
 	f.vms[0]["guest_address"], f.vms[0]["backups_ready"] = "10.77.0.2", 1
 	serving := maps.Clone(spec)
 	serving["service_port"] = 443
 	f.vms[0]["spec"] = serving
 	f.nodes = []object{node("host1", "10.0.0.1", "up", "voter", 20<<30, 2, 0), node("host2", "10.0.0.2", "up", "voter", 41<<30, 1, 1), node("host3", "10.0.0.3", "up", "voter", 55<<30, 1, 1),
-		{"name": "w1", "address": "10.0.0.4", "witness": true, "joined": "2026-01-01T00:00:00Z", "state": "witness", "cpus": 0, "memory": 0, "memory_left": 0, "primaries": 0, "backups": 0, "etcd": "spare"}}
+		{"name": "w1", "address": "10.0.0.4", "witness": true, "joined": "2026-01-01T00:00:00Z", "state": "witness", "standing": "up", "cpus": 0, "memory": 0, "memory_left": 0, "primaries": 0, "backups": 0, "etcd": "spare"}}
 	f.nodes[0]["self"] = true
 	const min, ms = time.Minute, time.Millisecond
 	f.events = map[string][]client.Event{}
@@ -208,6 +209,9 @@ func (f *fake) note(r *http.Request) (any, error) {
 	if strings.Contains(string(b), `"name":"web"`) {
 		return nil, api.Failf(http.StatusConflict, "there is a VM web already")
 	}
+	if string(b) == `{"power":true}` && f.vms[0]["succession"] != nil {
+		return nil, client.AskForConfirmation("web was restored elsewhere at 2026-03-01 10:00:00 UTC ('tandem archive restore offsite web --start' takes that back)")
+	}
 	if strings.HasSuffix(r.URL.Path, "/disk-move") {
 		f.moving = r.Method == "POST"
 	}
@@ -238,6 +242,10 @@ func (f *fake) routes() []api.Route {
 		})},
 		{Pattern: "GET /v1/nodes", Role: client.View, Do: list(func() any { return f.nodes })},
 		{Pattern: "GET /v1/vms", Role: client.View, Do: list(func() any { return f.vms })},
+		{Pattern: "GET /v1/disks", Role: client.View, Do: list(func() any { return []object{} })},
+		{Pattern: "GET /v1/vms/{name}/moves", Role: client.View, Do: list(func() any {
+			return []client.MoveRequest{{Role: "primary", To: "host1"}, {Role: "primary", To: "host3"}, {Role: "backup", To: "host3"}}
+		})},
 		{Pattern: "GET /v1/vms/{name}/move-gaps", Role: client.View, Do: list(func() any { return []object{{"vm": "web", "reason": "no other host can take one more copy"}} })},
 		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: client.View, Do: list(func() any { return []object{} })},
 		{Pattern: "GET /v1/stream", Role: client.View, Serve: f.hub.Serve},

@@ -17,11 +17,11 @@ func (f *fake) visitWithFirmware(b *browser, role client.Role, vm string) {
 	spec := maps.Clone(f.vms[0]["spec"].(object))
 	spec["labels"], spec["cdrom"], f.vms[0]["spec"] = []string{"x86-64 firmware"}, "/srv/iso/debian.iso", spec
 	f.mu.Unlock()
-	b.size(1180, 900, "light")
-	b.ask("Page.navigate", object{"url": f.srv.URL + "/#/vm/" + vm}, nil)
-	b.until("document.readyState == 'complete' && !!document.querySelector('#token')")
-	b.eval(fmt.Sprintf("document.querySelector('#token').value = %q", f.tokens[role]))
-	b.click("#login")
+	b.Size(1180, 900, "light")
+	b.Ask("Page.navigate", object{"url": f.srv.URL + "/#/vm/" + vm}, nil)
+	b.Until("document.readyState == 'complete' && !!document.querySelector('#token')")
+	b.Eval(fmt.Sprintf("document.querySelector('#token').value = %q", f.tokens[role]))
+	b.Click("#login")
 }
 
 // hardware changes a VM's disc, crash policy, boot order and network cards, reads what its guest agent reports,
@@ -31,19 +31,19 @@ func hardware(t *testing.T, b *browser) {
 	f.visitWithFirmware(b, client.Admin, "web")
 	submit := func(values ...string) {
 		for i := 0; i < len(values); i += 2 {
-			b.choose(fmt.Sprintf("dialog [name=%s]:enabled", values[i]), values[i+1])
+			b.Choose(fmt.Sprintf("dialog [name=%s]:enabled", values[i]), values[i+1])
 		}
-		b.click("#ask-yes")
-		b.until("!document.querySelector('dialog')")
+		b.Click("#ask-yes")
+		b.Until("!document.querySelector('dialog')")
 	}
-	b.click("#eject")
-	b.shows("#toasts", "is ejected")
-	b.click("#insert")
+	b.Click("#eject")
+	b.Shows("#toasts", "is ejected")
+	b.Click("#insert")
 	submit("cdrom", "/srv/iso/rescue.iso")
-	b.click("#do-crash")
+	b.Click("#do-crash")
 	submit("on_crash", "reset")
-	b.until("document.querySelector('#do-boot').disabled && document.querySelector('#do-cards').disabled")
-	b.shot("hardware")
+	b.Until("document.querySelector('#do-boot').disabled && document.querySelector('#do-cards').disabled")
+	b.Shot("hardware")
 	f.mu.Lock()
 	f.vms[0]["power"] = false
 	f.vms[0]["agent"] = client.GuestInfo{HostName: "<b>web</b>", System: "Debian GNU/Linux 13", Addresses: []string{"10.0.0.7/24"},
@@ -51,22 +51,22 @@ func hardware(t *testing.T, b *browser) {
 	f.hub.Publish("vm", f.vms[0])
 	f.mu.Unlock()
 	for _, fact := range []string{"<b>web</b>", "10.0.0.7/24", "Free on /var"} {
-		b.shows("body", fact)
+		b.Shows("body", fact)
 	}
-	b.shot("agent")
-	b.click("#do-boot")
+	b.Shot("agent")
+	b.Click("#do-boot")
 	submit("boot_order", "cdrom,disk")
-	b.click("#do-cards")
+	b.Click("#do-cards")
 	submit("cards", "tap:a\ntap:b,vlan=7\n")
 
-	b.key("g")
-	b.click("#create")
-	b.choose("#new-source", "iso")
-	b.until("document.querySelector('#new-replicated-size').required")
-	b.click("#new-card")
-	b.click("#new-card")
-	b.choose("#new-link3", "route")
-	b.shot("create-iso")
+	b.Key("g")
+	b.Click("#create")
+	b.Choose("#new-source", "iso")
+	b.Until("document.querySelector('#new-replicated-size').required")
+	b.Click("#new-card")
+	b.Click("#new-card")
+	b.Choose("#new-link3", "route")
+	b.Shot("create-iso")
 	submit("name", "fw", "route3", "10.0.0.50, 2001:db8::50", "bus", "nvme", "cdrom", "/srv/iso/router.iso", "firmware", "bios", "size", "4", "vlan2", "20", "on_crash", "report")
 	if want := []string{`DELETE /v1/vms/web/cdrom `, `PUT /v1/vms/web/cdrom {"file":"/srv/iso/rescue.iso"}`, `PATCH /v1/vms/web {"settings":{"on_crash":"reset"}}`,
 		`PATCH /v1/vms/web {"settings":{"boot_order":"cdrom,disk"}}`, `PATCH /v1/vms/web {"settings":{"network":"tap:a","more_networks":["tap:b,vlan=7"]}}`,

@@ -77,38 +77,38 @@ func staysStill(t *testing.T, b *browser) {
 	f.vms[0]["archive"] = client.ArchiveStatus{Name: "offsite", Saved: f.began}
 	web := f.vms[0]
 	b.logInAsAdmin(f)
-	b.click("#vm-web")
-	b.click("#tab-archive")
-	b.shows("#archive-line", "disk writes, up to")
+	b.Click("#vm-web")
+	b.Click("#tab-archive")
+	b.Shows("#archive-line", "disk writes, up to")
 	change := func(epoch int) {
 		next := maps.Clone(web)
 		next["epoch"], next["conditions"] = epoch, condition.List("web", slices.Repeat([]condition.Finding{{Kind: condition.CopyStarting, Summary: "this line moves the buttons"}}, epoch%2*2))
 		f.publish("vm", next)
 		// If the page is going to draw the change now, it has done so before a timer that starts afterwards.
-		b.until(fmt.Sprintf("import('/store.js').then(({ state }) => state.vms.get('web').epoch == %d && new Promise((done) => setTimeout(done, 0, true)))", epoch))
+		b.Until(fmt.Sprintf("import('/store.js').then(({ state }) => state.vms.get('web').epoch == %d && new Promise((done) => setTimeout(done, 0, true)))", epoch))
 	}
 	for epoch := 10; epoch < 16; epoch++ {
 		target := []string{"#do-move", "#archive-choose", "#rewind-as"}[epoch%3]
-		b.hold(target)
-		if change(epoch); !b.release() {
+		b.Hold(target)
+		if change(epoch); !b.Release() {
 			t.Fatalf("the click on %s was lost", target)
 		}
 		if target != "#rewind-as" { // which lacks a moment
-			b.click("#ask-no")
+			b.Click("#ask-no")
 		}
-		b.shows(".head", fmt.Sprint("epoch ", epoch))
+		b.Shows(".head", fmt.Sprint("epoch ", epoch))
 	}
 
-	b.size(400, 860, "light")
-	b.click(".address")
-	b.eval("window.strip = document.querySelector('#archive .scroll'); strip.scrollLeft = 90")
+	b.Size(400, 860, "light")
+	b.Click(".address")
+	b.Eval("window.strip = document.querySelector('#archive .scroll'); strip.scrollLeft = 90")
 	change(30)
-	b.shows(".head", "epoch 30")
-	b.until("String(getSelection()) == '10.77.0.2' && strip.isConnected && strip.scrollLeft == 90")
-	b.eval("window.kept = document.querySelector('#do-reset'); kept.focus()")
+	b.Shows(".head", "epoch 30")
+	b.Until("String(getSelection()) == '10.77.0.2' && strip.isConnected && strip.scrollLeft == 90")
+	b.Eval("window.kept = document.querySelector('#do-reset'); kept.focus()")
 	change(31)
-	b.shows(".head", "epoch 31")
-	b.until("document.activeElement == kept")
+	b.Shows(".head", "epoch 31")
+	b.Until("document.activeElement == kept")
 }
 
 // slowLink says that a page is loading until its data have come, and never that a VM may have been deleted.
@@ -117,14 +117,14 @@ func slowLink(t *testing.T, b *browser) {
 	b.logInAsAdmin(f)
 	for page, loaded := range map[string]string{"#/": "VMs protected", "#/vm/web": "All is well", "#/report": "Failures spared", "#/audit": "delete db"} {
 		f.link.hold("^/v1/(vms|report|audit)")
-		b.ask("Page.navigate", object{"url": "about:blank"}, nil)
-		b.ask("Page.navigate", object{"url": f.srv.URL + "/" + page}, nil)
-		b.until("!!document.querySelector('main h1')")
-		if text := fmt.Sprint(b.eval("document.querySelector('main').innerText")); !regexp.MustCompile("Loading").MatchString(text) || regexp.MustCompile("deleted|No VMs|0 of").MatchString(text) {
+		b.Ask("Page.navigate", object{"url": "about:blank"}, nil)
+		b.Ask("Page.navigate", object{"url": f.srv.URL + "/" + page}, nil)
+		b.Until("!!document.querySelector('main h1')")
+		if text := fmt.Sprint(b.Eval("document.querySelector('main').innerText")); !regexp.MustCompile("Loading").MatchString(text) || regexp.MustCompile("deleted|No VMs|0 of").MatchString(text) {
 			t.Errorf("%s shows %q", page, text)
 		}
 		f.link.restore()
-		b.shows("main", loaded)
+		b.Shows("main", loaded)
 	}
 }
 
@@ -137,20 +137,20 @@ func TestLostServer(t *testing.T) {
 	b, f := newBrowser(t), newFake(t)
 	b.logInAsAdmin(f)
 	f.link.hold(".")
-	b.until(noVerdict)
-	b.shot("lost-overview")
+	b.Until(noVerdict)
+	b.Shot("lost-overview")
 	web := maps.Clone(f.vms[0])
 	web["epoch"] = 44
 	f.publish("vm", web)
 	f.link.restore()
-	b.until("!document.querySelector('#banner').innerText && /● protected.*epoch 44/s.test(document.querySelector('[data-vm=web]').innerText)")
+	b.Until("!document.querySelector('#banner').innerText && /● protected.*epoch 44/s.test(document.querySelector('[data-vm=web]').innerText)")
 
-	b.click("#vm-web")
-	b.shows("#verdict", "All is well")
+	b.Click("#vm-web")
+	b.Shows("#verdict", "All is well")
 	f.link.hold(".")
 	f.srv.CloseClientConnections()
-	b.until(noVerdict)
-	b.shot("lost-vm")
+	b.Until(noVerdict)
+	b.Shot("lost-vm")
 	f.mu.Lock()
 	for id, token := range f.known {
 		token.Expires = f.began
@@ -158,50 +158,50 @@ func TestLostServer(t *testing.T) {
 	}
 	f.mu.Unlock()
 	f.link.restore()
-	b.until("!!document.querySelector('#token') && !document.querySelector('#banner').innerText")
+	b.Until("!!document.querySelector('#token') && !document.querySelector('#banner').innerText")
 }
 
 // twoWindows deletes a snapshot and a VM in one window, and they leave the other one. A question does not outlast its page or its VM.
 func twoWindows(t *testing.T, b *browser) {
 	f := newFake(t)
 	b.logInAsAdmin(f)
-	b.click("#vm-db")
-	b.shows("h1", "db")
-	b.eval("location.hash = '#/vm/web'")
-	b.shows("h1", "web")
-	b.click("#do-delete")
-	b.shows("dialog", "Delete web")
-	b.eval("history.back()")
-	b.until("document.querySelector('h1').textContent == 'db' && !document.querySelector('dialog')")
-	b.eval("location.hash = '#/vm/web/snapshots'")
-	b.until("document.querySelectorAll('.snapshot').length == 2")
-	first := b.session
+	b.Click("#vm-db")
+	b.Shows("h1", "db")
+	b.Eval("location.hash = '#/vm/web'")
+	b.Shows("h1", "web")
+	b.Click("#do-delete")
+	b.Shows("dialog", "Delete web")
+	b.Eval("history.back()")
+	b.Until("document.querySelector('h1').textContent == 'db' && !document.querySelector('dialog')")
+	b.Eval("location.hash = '#/vm/web/snapshots'")
+	b.Until("document.querySelectorAll('.snapshot').length == 2")
+	first := b.Session
 
-	b.openWindow()
-	b.ask("Page.navigate", object{"url": f.srv.URL + "/#/vm/web/snapshots"}, nil)
-	b.click("[id=delete-1]")
-	b.submit()
-	b.shows("#toasts", "snapshot 1 was deleted")
+	b.OpenWindow()
+	b.Ask("Page.navigate", object{"url": f.srv.URL + "/#/vm/web/snapshots"}, nil)
+	b.Click("[id=delete-1]")
+	b.Submit()
+	b.Shows("#toasts", "snapshot 1 was deleted")
 	f.mu.Lock()
 	f.snapshots = f.snapshots[1:]
 	f.mu.Unlock()
 	f.record("web", client.Event{Time: time.Now(), Kind: "asked", Text: "delete the snapshot 1"})
-	second := b.session
-	b.session = first
-	b.until("document.querySelectorAll('.snapshot').length == 1 && !document.querySelector('[id=delete-1]')")
-	b.click("#do-stop")
+	second := b.Session
+	b.Session = first
+	b.Until("document.querySelectorAll('.snapshot').length == 1 && !document.querySelector('[id=delete-1]')")
+	b.Click("#do-stop")
 
-	b.session = second
-	b.click("#do-delete")
-	b.submit()
+	b.Session = second
+	b.Click("#do-delete")
+	b.Submit()
 	f.remove("web")
-	b.click("#deleted-vms a")
-	b.shows(".snapshot", "the disk is full")
-	b.shot("deleted-vm")
-	b.ask("Page.navigate", object{"url": "about:blank"}, nil)
-	b.session = first
-	b.shows("main", "There is no VM with this name")
-	b.until("!document.querySelector('dialog, #do-stop, .tablist')")
+	b.Click("#deleted-vms a")
+	b.Shows(".snapshot", "the disk is full")
+	b.Shot("deleted-vm")
+	b.Ask("Page.navigate", object{"url": "about:blank"}, nil)
+	b.Session = first
+	b.Shows("main", "There is no VM with this name")
+	b.Until("!document.querySelector('dialog, #do-stop, .tablist')")
 	if want := []string{"DELETE /v1/vms/web/snapshots/1?force=yes ", "DELETE /v1/vms/web?force=yes "}; !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())
 	}
@@ -212,21 +212,21 @@ func smallScreens(t *testing.T, b *browser) {
 	const inSight = `[...document.querySelectorAll(%q)].every((e) => { const r = e.getBoundingClientRect(); return r.height > 0 && r.right <= innerWidth && %s })`
 	f := newFake(t)
 	b.logInAsAdmin(f)
-	b.size(1280, 800, "light")
-	b.click("#create")
-	b.shows("#new-images", "^debiansmall$")
-	b.click("#new-images button:last-child")
-	b.choose("#new-name", "web")
-	b.eval("document.querySelector('dialog form').requestSubmit()")
-	b.shows("dialog [role=alert]", "a VM web already")
-	b.until("document.querySelector('#new-image').value == 'small' && " + fmt.Sprintf(inSight, "#ask-yes, dialog [role=alert]", "e.contains(document.elementFromPoint(r.x + 9, r.bottom - 3))"))
-	b.shot("create-laptop")
-	b.size(360, 740, "light")
+	b.Size(1280, 800, "light")
+	b.Click("#create")
+	b.Shows("#new-images", "^debiansmall$")
+	b.Click("#new-images button:last-child")
+	b.Choose("#new-name", "web")
+	b.Eval("document.querySelector('dialog form').requestSubmit()")
+	b.Shows("dialog [role=alert]", "a VM web already")
+	b.Until("document.querySelector('#new-image').value == 'small' && " + fmt.Sprintf(inSight, "#ask-yes, dialog [role=alert]", "e.contains(document.elementFromPoint(r.x + 9, r.bottom - 3))"))
+	b.Shot("create-laptop")
+	b.Size(360, 740, "light")
 	for page, last := range map[string]string{"audit": "delete db", "report": "lost all its copies"} {
-		b.eval("location.hash = '#/" + page + "'")
-		b.shows("main", last)
-		b.until(fmt.Sprintf(inSight, "td", "e.scrollWidth <= e.clientWidth") + " && innerWidth == 360")
-		b.shot(page + "-narrow")
+		b.Eval("location.hash = '#/" + page + "'")
+		b.Shows("main", last)
+		b.Until(fmt.Sprintf(inSight, "td", "e.scrollWidth <= e.clientWidth") + " && innerWidth == 360")
+		b.Shot(page + "-narrow")
 	}
 }
 
@@ -237,12 +237,12 @@ func packets(t *testing.T, b *browser) {
 	f.vms[0]["firewall"] = client.Firewall{Unknown: []string{"shop"}}
 	f.vms[0]["dropped"] = []client.Dropped{{Reason: "firewall", Packets: 12, Explanation: "that no rule allows", Last: "<b>tcp</b> to port 22"}}
 	b.logInAsAdmin(f)
-	b.click("#vm-web")
-	b.click("#do-firewall")
-	b.shows(".facts", "route:private.*tcp:443.*tcp:5432,from=shop.*from=shop admits nobody.*12 that no rule allows .the last was <b>tcp</b> to port 22")
-	b.until(`document.querySelector('#ask-allow').value == 'tcp:443\ntcp:5432,from=shop'`)
-	b.fill("allow", "tcp:22")
-	b.submit()
+	b.Click("#vm-web")
+	b.Click("#do-firewall")
+	b.Shows(".facts", "route:private.*tcp:443.*tcp:5432,from=shop.*from=shop admits nobody.*12 that no rule allows .the last was <b>tcp</b> to port 22")
+	b.Until(`document.querySelector('#ask-allow').value == 'tcp:443\ntcp:5432,from=shop'`)
+	b.Fill("allow", "tcp:22")
+	b.Submit()
 	if want := []string{`PATCH /v1/vms/web {"settings":{"allow":["tcp:22"]}}`}; !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())
 	}

@@ -29,14 +29,14 @@ func limited(t *testing.T, b *browser) {
 	f.mu.Lock()
 	f.known[token.ID] = token
 	f.mu.Unlock()
-	b.ask("Network.clearBrowserCookies", object{}, nil)
-	b.ask("Page.navigate", object{"url": f.srv.URL + "/"}, nil)
-	b.until("document.readyState == 'complete' && !!document.querySelector('#token')")
-	b.eval("document.querySelector('#token').value = '" + text + "'")
-	b.click("#login")
-	b.until("document.querySelectorAll('.host').length == 4 && document.querySelector('.who').textContent == 'plant (admin of w*)'")
-	b.until("!document.querySelector('.host button') && !/primar/.test(document.querySelector('.hosts').textContent)")
-	for _, line := range b.said() {
+	b.Ask("Network.clearBrowserCookies", object{}, nil)
+	b.Ask("Page.navigate", object{"url": f.srv.URL + "/"}, nil)
+	b.Until("document.readyState == 'complete' && !!document.querySelector('#token')")
+	b.Eval("document.querySelector('#token').value = '" + text + "'")
+	b.Click("#login")
+	b.Until("document.querySelectorAll('.host').length == 4 && document.querySelector('.who').textContent == 'plant (admin of w*)'")
+	b.Until("!document.querySelector('.host button') && !/primar/.test(document.querySelector('.hosts').textContent)")
+	for _, line := range b.Said() {
 		if strings.Contains(line, "status of 403") {
 			t.Errorf("the page's console: %s", line)
 		}

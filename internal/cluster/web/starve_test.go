@@ -4,10 +4,10 @@ package web
 
 // starve asks for too little memory. The dialog shows the daemon's warning, and a second press confirms.
 func starve(b *browser) {
-	b.click("#do-memory")
-	b.until("!!document.querySelector('#ask-size')")
-	b.eval(`document.querySelector('#ask-size').value = "64"`)
-	b.eval(`{
+	b.Click("#do-memory")
+	b.Until("!!document.querySelector('#ask-size')")
+	b.Eval(`document.querySelector('#ask-size').value = "64"`)
+	b.Eval(`{
 		const real = window.fetch;
 		window.fetch = async (url, options) => {
 			if (!url.endsWith("/memory")) return real(url, options);
@@ -16,8 +16,8 @@ func starve(b *browser) {
 		};
 		true;
 	}`)
-	b.click("#ask-yes")
-	b.until("/web may freeze. Press the button again/.test(document.querySelector('dialog').textContent)")
-	b.click("#ask-yes")
-	b.until("!document.querySelector('dialog')")
+	b.Click("#ask-yes")
+	b.Until("/web may freeze. Press the button again/.test(document.querySelector('dialog').textContent)")
+	b.Click("#ask-yes")
+	b.Until("!document.querySelector('dialog')")
 }

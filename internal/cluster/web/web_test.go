@@ -96,9 +96,9 @@ func TestBrowser(t *testing.T) {
 		{"answers", answers}, {"conditions", conditions}, {"verifications", verifications}, {"crashes", crashes}, {"notifications", notifications}, {"limited", limited}, {"tasks", tasks}, {"first screen", firstScreen}, {"reports", reports}, {"audit", auditTrail},
 		{"still", staysStill}, {"slow link", slowLink}, {"two windows", twoWindows}, {"small screens", smallScreens}, {"packets", packets}} {
 		t.Run(part.name, func(t *testing.T) {
-			b.t = t
+			b.T = t
 			part.run(t, b)
-			b.ask("Page.navigate", object{"url": "about:blank"}, nil) // or it would hold its connections
+			b.Ask("Page.navigate", object{"url": "about:blank"}, nil) // or it would hold its connections
 		})
 	}
 }
@@ -109,91 +109,90 @@ func TestBrowser(t *testing.T) {
 // of a name becomes markup.
 func dashboard(t *testing.T, b *browser) {
 	f := newFake(t)
-	b.size(1180, 900, "light")
-	b.ask("Page.navigate", object{"url": f.srv.URL + "/"}, nil)
+	b.Size(1180, 900, "light")
+	b.Ask("Page.navigate", object{"url": f.srv.URL + "/"}, nil)
 	logIn := func(token string) {
-		b.until("document.readyState == 'complete' && !!document.querySelector('#token')")
-		b.eval(fmt.Sprintf("document.querySelector('#token').value = %q", token))
-		b.click("#login")
+		b.Until("document.readyState == 'complete' && !!document.querySelector('#token')")
+		b.Eval(fmt.Sprintf("document.querySelector('#token').value = %q", token))
+		b.Click("#login")
 	}
 	logIn("tandem-api.wrong.token")
-	b.until("/not known/.test(document.querySelector('[role=alert]').textContent)")
-	b.shot("login")
+	b.Until("/not known/.test(document.querySelector('[role=alert]').textContent)")
+	b.Shot("login")
 	logIn(f.tokens[client.Operate])
 
-	b.until("document.querySelectorAll('.vm').length == 5 && document.querySelectorAll('.host').length == 4")
-	b.until("/live/.test(document.querySelector('.link').textContent)")
-	b.until("document.querySelector('[data-vm=web] .pill').textContent == '● protected' && /%.*MiB.*MB.s.*Mbit.s.*lag .*ms/s.test(document.querySelector('[data-vm=web]').textContent)")
-	b.until("document.querySelector('[data-vm=web] .service').textContent == '● port 443 answers' && document.querySelectorAll('.service').length == 1")
-	b.until("document.querySelector('[data-vm=web] .spark path').getAttribute('d').split('L').length > 30")
-	b.until("document.querySelector('.sums').innerText.replace(/\\s+/g, ' ').includes('1 of 3')")
-	b.until("[...document.querySelectorAll('.vm h3')].some(e => e.textContent == '<b>old</b>') && !document.querySelector('main b b')")
-	if cookie := b.eval("document.cookie"); cookie != "" {
+	b.Until("document.querySelectorAll('.vm').length == 5 && document.querySelectorAll('.host').length == 4")
+	b.Until("/live/.test(document.querySelector('.link').textContent)")
+	b.Until("document.querySelector('[data-vm=web] .pill').textContent == '● protected' && /%.*MiB.*MB.s.*Mbit.s.*lag .*ms/s.test(document.querySelector('[data-vm=web]').textContent)")
+	b.Until("document.querySelector('[data-vm=web] .spark path').getAttribute('d').split('L').length > 30")
+	b.Until("document.querySelector('.sums').innerText.replace(/\\s+/g, ' ').includes('1 of 3')")
+	b.Until("[...document.querySelectorAll('.vm h3')].some(e => e.textContent == '<b>old</b>') && !document.querySelector('main b b')")
+	if cookie := b.Eval("document.cookie"); cookie != "" {
 		t.Errorf("scripts can read %v", cookie)
 	}
-	b.shot("overview-light")
-	b.key("/")
+	b.Shot("overview-light")
+	b.Key("/")
 	for _, c := range "host1" {
-		b.key(string(c))
+		b.Key(string(c))
 	}
-	b.until("document.activeElement.id == 'filter' && document.querySelectorAll('.vm').length == 2")
-	b.eval("document.activeElement.value = ''; document.activeElement.dispatchEvent(new Event('input')); document.activeElement.blur()")
+	b.Until("document.activeElement.id == 'filter' && document.querySelectorAll('.vm').length == 2")
+	b.Eval("document.activeElement.value = ''; document.activeElement.dispatchEvent(new Event('input')); document.activeElement.blur()")
 
-	b.eval("location.hash = '#/vm/web'")
-	b.until("/host2/.test(document.querySelector('.copy.primary').textContent) && /host3.*protected/.test(document.querySelector('.copy.backup').textContent)")
-	b.until("document.querySelectorAll('.plot .line').length >= 8 && document.querySelectorAll('.plot line.mark').length >= 4")
-	b.until("/went live in epoch 2, with a pause of 18\\.0 ms/.test(document.querySelector('.incidents')?.textContent) && document.querySelectorAll('rect.reign').length == 3")
-	b.until("/^\\d+ %$/.test(document.querySelector('.plot.cpu .value').textContent) && /read .* · written/.test(document.querySelector('.plot.disk .value').textContent)")
-	b.until("document.querySelectorAll('.snapshot').length == 2 && /the disk is full/.test(document.querySelector('.snapshot').textContent) && document.querySelector('[id=delete-1]').disabled")
+	b.Eval("location.hash = '#/vm/web'")
+	b.Until("/host2/.test(document.querySelector('.copy.primary').textContent) && /host3.*protected/.test(document.querySelector('.copy.backup').textContent)")
+	b.Until("document.querySelectorAll('.plot .line').length >= 8 && document.querySelectorAll('.plot line.mark').length >= 4")
+	b.Until("/went live in epoch 2, with a pause of 18\\.0 ms/.test(document.querySelector('.incidents')?.textContent) && document.querySelectorAll('rect.reign').length == 3")
+	b.Until("/^\\d+ %$/.test(document.querySelector('.plot.cpu .value').textContent) && /read .* · written/.test(document.querySelector('.plot.disk .value').textContent)")
+	b.Until("document.querySelectorAll('.snapshot').length == 2 && /the disk is full/.test(document.querySelector('.snapshot').textContent) && document.querySelector('[id=delete-1]').disabled")
 	for i, parts := range []int{1: 1, 4: 2} { // days without the VM are a gap
 		if parts == 0 {
 			continue
 		}
-		b.click(fmt.Sprintf("#range-%d", i))
-		b.until(fmt.Sprintf("document.querySelectorAll('.plot.cpu .line').length == %d && /protected for 99.90 %% of its running time, .* answered for 100 %%/.test(document.querySelector('.figures-of').textContent)", parts))
-		b.shot(fmt.Sprintf("range-%d", i))
+		b.Click(fmt.Sprintf("#range-%d", i))
+		b.Until(fmt.Sprintf("document.querySelectorAll('.plot.cpu .line').length == %d && /protected for 99.90 %% of its running time, .* answered for 100 %%/.test(document.querySelector('.figures-of').textContent)", parts))
+		b.Shot(fmt.Sprintf("range-%d", i))
 	}
-	b.click("#range-0")
-	b.click("#do-console")
-	b.until("/riscv64 riscv64/.test(document.querySelector('.terminal').textContent) && document.activeElement.id == 'typed'")
+	b.Click("#range-0")
+	b.Click("#do-console")
+	b.Until("/riscv64 riscv64/.test(document.querySelector('.terminal').textContent) && document.activeElement.id == 'typed'")
 	for _, k := range []string{"l", "s", "Enter"} {
-		b.key(k)
+		b.Key(k)
 	}
-	b.until("/# ls/.test(document.querySelector('.terminal').textContent)")
-	b.shot("vm-light")
-	b.size(1180, 900, "dark")
-	b.shot("vm-dark")
-	b.size(400, 860, "dark")
-	b.until("document.documentElement.scrollWidth <= 400")
-	b.shot("vm-400")
-	b.size(1180, 900, "light")
-	b.click("#console-close")
+	b.Until("/# ls/.test(document.querySelector('.terminal').textContent)")
+	b.Shot("vm-light")
+	b.Size(1180, 900, "dark")
+	b.Shot("vm-dark")
+	b.Size(400, 860, "dark")
+	b.Until("document.documentElement.scrollWidth <= 400")
+	b.Shot("vm-400")
+	b.Size(1180, 900, "light")
+	b.Click("#console-close")
 
-	b.click("#do-ft")
-	b.until("document.activeElement.id == 'ask-no'")
-	b.shot("ask")
-	b.click("#ask-no")
-	b.until("!document.querySelector('dialog')")
+	b.Click("#do-ft")
+	b.Until("document.activeElement.id == 'ask-no'")
+	b.Shot("ask")
+	b.Click("#ask-no")
+	b.Until("!document.querySelector('dialog')")
 	if f.did() != nil {
 		t.Errorf("done without a yes: %q", f.did())
 	}
-	b.click("#do-ft")
-	b.click("#ask-yes")
-	b.until("document.querySelector('.head .pill').textContent.includes('disabled') && document.querySelector('#do-ft').textContent == 'Enable FT'")
-	b.click("#do-move")
-	b.eval("document.querySelector('#ask-to').value = 'host3'")
-	b.click("#ask-yes")
-	b.until("/web will not be protected until/.test(document.querySelector('dialog')?.textContent)")
-	b.click("#ask-yes")
-	b.until("/is moving to host3/.test(document.querySelector('#toasts').textContent)")
-	b.click("#do-shutdown")
-	b.click("#ask-yes")
-	b.until("/web was asked to shut down/.test(document.querySelector('#toasts').textContent)")
+	b.Click("#do-ft")
+	b.Click("#ask-yes")
+	b.Until("document.querySelector('.head .pill').textContent.includes('disabled') && document.querySelector('#do-ft').textContent == 'Enable FT'")
+	b.Click("#do-move")
+	b.Choose("#ask-to", "host3")
+	b.Click("#ask-yes")
+	b.Until("/web will not be protected until/.test(document.querySelector('dialog')?.textContent)")
+	b.Click("#ask-yes")
+	b.Until("/is moving to host3/.test(document.querySelector('#toasts').textContent)")
+	b.Click("#do-shutdown")
+	b.Click("#ask-yes")
+	b.Until("/web was asked to shut down/.test(document.querySelector('#toasts').textContent)")
 	want := append(disks(b), `PATCH /v1/nodes/host1 {"evacuation":"evacuate"}`)
-	b.key("g")
-	b.click("#evacuate-host1")
-	b.click("#ask-yes")
-	b.until("/host1 is being evacuated/.test(document.querySelector('#toasts').textContent)")
+	b.Key("g")
+	b.Click("#evacuate-host1")
+	b.Click("#ask-yes")
+	b.Until("/host1 is being evacuated/.test(document.querySelector('#toasts').textContent)")
 	want = append([]string{`PATCH /v1/vms/web {"ft":false}`, `POST /v1/vms/web/move {"role":"primary","to":"host3"}`, `POST /v1/vms/web/shutdown `}, want...)
 	if !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())
@@ -204,22 +203,22 @@ func dashboard(t *testing.T, b *browser) {
 	}
 	f.mu.Unlock()
 	f.remove("batch")
-	b.until("document.querySelectorAll('.vm').length == 4")
-	b.size(1180, 900, "dark")
-	b.shot("overview-dark")
-	b.size(400, 860, "light")
-	b.until("document.documentElement.scrollWidth <= 400")
-	b.shot("overview-400")
-	b.click("#logout")
+	b.Until("document.querySelectorAll('.vm').length == 4")
+	b.Size(1180, 900, "dark")
+	b.Shot("overview-dark")
+	b.Size(400, 860, "light")
+	b.Until("document.documentElement.scrollWidth <= 400")
+	b.Shot("overview-400")
+	b.Click("#logout")
 	logIn(f.tokens[client.View])
-	b.until("document.querySelectorAll('.vm').length >= 4 && document.querySelector('#evacuate-host1').disabled")
+	b.Until("document.querySelectorAll('.vm').length >= 4 && document.querySelector('#evacuate-host1').disabled")
 
 	f.mu.Lock()
 	clear(f.known)
 	f.mu.Unlock()
 	f.hub.Publish("event", object{"vm": "web"}) // whoever reads is looked at soon; a request finds out at once
-	b.until("!!document.querySelector('#token')")
-	for _, line := range b.said() {
+	b.Until("!!document.querySelector('#token')")
+	for _, line := range b.Said() {
 		if !strings.Contains(line, "status of 401") && !strings.HasPrefix(line, "verbose") { // Chromium tells of each answer, and gives advice
 			t.Errorf("the page's console: %s", line)
 		}
@@ -231,65 +230,65 @@ func dashboard(t *testing.T, b *browser) {
 // a host that is down are removed, the host only if somebody vouches for that.
 func admin(t *testing.T, b *browser) {
 	f := newFake(t)
-	f.nodes[2]["state"] = "down"
-	b.size(1180, 900, "light")
-	b.ask("Page.navigate", object{"url": f.srv.URL + "/"}, nil)
-	b.until("document.readyState == 'complete' && !!document.querySelector('#token')")
-	b.eval(fmt.Sprintf("document.querySelector('#token').value = %q", f.tokens[client.Admin]))
-	b.click("#login")
-	b.until("document.querySelectorAll('.vm').length == 5")
-	b.click("#create")
+	f.nodes[2]["state"], f.nodes[2]["standing"], f.nodes[2]["gone"] = "down", "down", true
+	b.Size(1180, 900, "light")
+	b.Ask("Page.navigate", object{"url": f.srv.URL + "/"}, nil)
+	b.Until("document.readyState == 'complete' && !!document.querySelector('#token')")
+	b.Eval(fmt.Sprintf("document.querySelector('#token').value = %q", f.tokens[client.Admin]))
+	b.Click("#login")
+	b.Until("document.querySelectorAll('.vm').length == 5")
+	b.Click("#create")
 	fill := func(values ...string) {
 		for i := 0; i < len(values); i += 2 {
-			b.eval(fmt.Sprintf("document.querySelector('#new-%s').value = %q", values[i], values[i+1]))
+			b.Eval(fmt.Sprintf("document.querySelector('#new-%s').value = %q", values[i], values[i+1]))
 		}
 	}
-	b.choose("#new-storage", "shared")
-	b.choose("#new-link", "switch")
+	b.Choose("#new-storage", "shared")
+	b.Choose("#new-link", "switch")
 	fill("name", "web", "image", "debian", "disk", "/dev/sda")
-	b.click("#ask-yes")
-	b.until("document.querySelector('#new-disk').matches(':invalid')")
+	b.Click("#ask-yes")
+	b.Until("document.querySelector('#new-disk').matches(':invalid')")
 	fill("disk", "nbd://10.0.0.9/shop", "size", "8", "port", "5432")
-	b.click("#ask-yes")
-	b.until("/a VM web already/.test(document.querySelector('dialog [role=alert]').textContent)")
-	b.shot("create")
+	b.Click("#ask-yes")
+	b.Until("/a VM web already/.test(document.querySelector('dialog [role=alert]').textContent)")
+	b.Shot("create")
 	fill("name", "shop")
-	b.click("#ask-yes")
-	b.until("location.hash == '#/vm/shop'")
-	b.eval("location.hash = '#/vm/web'")
-	b.click("[id=back-1]") // which pulls the plug, and says so
-	b.until("/since the snapshot is lost/.test(document.querySelector('dialog').textContent)")
-	b.click("#ask-yes")
-	b.until("!document.querySelector('dialog')")
-	b.click("[id=clone-1]")
+	b.Click("#ask-yes")
+	b.Until("location.hash == '#/vm/shop'")
+	b.Eval("location.hash = '#/vm/web'")
+	b.Click("[id=back-1]") // which pulls the plug, and says so
+	b.Until("/since the snapshot is lost/.test(document.querySelector('dialog').textContent)")
+	b.Click("#ask-yes")
+	b.Until("!document.querySelector('dialog')")
+	b.Click("[id=clone-1]")
 	fill("name", "trial")
-	b.click("#ask-yes")
-	b.until("location.hash == '#/vm/trial'")
-	b.eval("location.hash = '#/vm/web'")
-	b.click("#schedule")
-	b.eval("document.querySelector('#ask-every').value = 4")
-	b.click("#ask-yes")
-	b.until("!document.querySelector('dialog')")
-	b.click("#do-size")
-	b.eval("document.querySelector('#ask-cpus').value = 4")
-	b.click("#ask-yes")
-	b.until("!document.querySelector('dialog')")
-	b.click("#do-service")
-	b.eval("document.querySelector('#ask-port').value = ''")
-	b.click("#ask-yes")
-	b.until("!document.querySelector('dialog')")
-	b.click("[id=delete-1]")
-	b.click("#ask-yes")
-	b.until("/snapshot 1 was deleted/.test(document.querySelector('#toasts').textContent)")
-	b.click("#do-delete")
-	b.click("#ask-yes")
-	b.until("location.hash == '#/'")
-	b.click("#remove-host3")
-	b.click("#ask-yes")
-	b.until("document.querySelector('#ask-off').matches(':invalid')")
-	b.click("#ask-off")
-	b.click("#ask-yes")
-	b.until("/host3 was removed/.test(document.querySelector('#toasts').textContent)")
+	b.Click("#ask-yes")
+	b.Until("location.hash == '#/vm/trial'")
+	b.Eval("location.hash = '#/vm/web'")
+	b.Click("#schedule")
+	b.Eval("document.querySelector('#ask-every').value = 4")
+	b.Click("#ask-yes")
+	b.Until("!document.querySelector('dialog')")
+	b.Click("#do-size")
+	b.Eval("document.querySelector('#ask-cpus').value = 4")
+	b.Click("#ask-yes")
+	b.Until("!document.querySelector('dialog')")
+	b.Click("#do-service")
+	b.Eval("document.querySelector('#ask-port').value = ''")
+	b.Click("#ask-yes")
+	b.Until("!document.querySelector('dialog')")
+	b.Click("[id=delete-1]")
+	b.Click("#ask-yes")
+	b.Until("/snapshot 1 was deleted/.test(document.querySelector('#toasts').textContent)")
+	b.Click("#do-delete")
+	b.Click("#ask-yes")
+	b.Until("location.hash == '#/'")
+	b.Click("#remove-host3")
+	b.Click("#ask-yes")
+	b.Until("document.querySelector('#ask-off').matches(':invalid')")
+	b.Click("#ask-off")
+	b.Click("#ask-yes")
+	b.Until("/host3 was removed/.test(document.querySelector('#toasts').textContent)")
 	spec := `"image":"debian","cpus":1,"memory":1073741824,"disks":["nbd://10.0.0.9/shop","empty","empty"],"disk_sizes":[8589934592],"network":"switch:10.0.0.9:7077","service_port":5432}}`
 	if want := []string{`POST /v1/vms {"name":"web","ft":true,"start":true,"spec":{` + spec, `POST /v1/vms {"name":"shop","ft":true,"start":true,"spec":{` + spec,
 		`POST /v1/vms/web/snapshots/1/restore?force=yes {"stop":true,"start":true}`, `POST /v1/vms/web/clone {"name":"trial","start":true,"snapshot":"1"}`,
@@ -303,42 +302,42 @@ func admin(t *testing.T, b *browser) {
 // asks for. What is not an address or a fitting size is not sent.
 func disks(b *browser) []string {
 	answer := func(button, field, wrong, right string) {
-		b.click(button)
+		b.Click(button)
 		if field == "#ask-disk" {
-			b.choose("#ask-storage", "shared")
+			b.Choose("#ask-storage", "shared")
 		}
 		for _, value := range []string{wrong, right} {
-			b.until("!!document.querySelector('" + field + "')")
-			b.eval(fmt.Sprintf("document.querySelector(%q).value = %q", field, value))
+			b.Until("!!document.querySelector('" + field + "')")
+			b.Eval(fmt.Sprintf("document.querySelector(%q).value = %q", field, value))
 			if value == wrong {
-				b.click("#ask-yes")
-				b.until(fmt.Sprintf("document.querySelector(%q).matches(':invalid')", field))
+				b.Click("#ask-yes")
+				b.Until(fmt.Sprintf("document.querySelector(%q).matches(':invalid')", field))
 			}
 		}
-		b.shot("ask" + strings.ReplaceAll(button, "#", "-"))
-		b.click("#ask-yes")
-		b.until("!document.querySelector('dialog')")
+		b.Shot("ask" + strings.ReplaceAll(button, "#", "-"))
+		b.Click("#ask-yes")
+		b.Until("!document.querySelector('dialog')")
 	}
 	answer("#attach-1", "#ask-disk", "/dev/sda", "nbd://10.0.0.9/data")
 	answer("#resize-0", "#ask-size", "2", "8")
 	answer("#do-memory", "#ask-size", "4096", "512")
 	starve(b)
 	answer("#move-0", "#ask-disk", "", "nbd://10.0.0.8:10809/web")
-	b.until("/10.0.0.8.*43 %/.test(document.querySelector('.disks').textContent) && !document.querySelector('#move-0')")
+	b.Until("/10.0.0.8.*43 %/.test(document.querySelector('.disks').textContent) && !document.querySelector('#move-0')")
 	for _, scheme := range []string{"light", "dark"} {
-		b.size(1180, 900, scheme)
-		b.shot("disks-" + scheme)
-		b.size(400, 860, scheme)
-		b.until("document.documentElement.scrollWidth <= 400")
-		b.shot("disks-400-" + scheme)
+		b.Size(1180, 900, scheme)
+		b.Shot("disks-" + scheme)
+		b.Size(400, 860, scheme)
+		b.Until("document.documentElement.scrollWidth <= 400")
+		b.Shot("disks-400-" + scheme)
 	}
-	b.size(1180, 900, "light")
-	b.click("#stay")
-	b.until("/stays where it is: it was told to stay/.test(document.querySelector('#toasts').textContent) && !!document.querySelector('#move-0')")
-	b.click("#detach-0")
-	b.until("document.activeElement.id == 'ask-no'")
-	b.click("#ask-yes")
-	b.until("/disk 0 of web is detached/.test(document.querySelector('#toasts').textContent)")
+	b.Size(1180, 900, "light")
+	b.Click("#stay")
+	b.Until("/stays where it is: it was told to stay/.test(document.querySelector('#toasts').textContent) && !!document.querySelector('#move-0')")
+	b.Click("#detach-0")
+	b.Until("document.activeElement.id == 'ask-no'")
+	b.Click("#ask-yes")
+	b.Until("/disk 0 of web is detached/.test(document.querySelector('#toasts').textContent)")
 	return []string{`POST /v1/vms/web/attach {"disk":"nbd://10.0.0.9/data","slot":1}`, `POST /v1/vms/web/resize {"slot":0,"bytes":8589934592}`,
 		`POST /v1/vms/web/memory {"bytes":536870912}`, `POST /v1/vms/web/memory {"bytes":67108864,"force":true}`, `POST /v1/vms/web/disk-move {"slot":0,"disk":"nbd://10.0.0.8:10809/web"}`,
 		`DELETE /v1/vms/web/disk-move `, `POST /v1/vms/web/detach {"slot":0}`}
@@ -349,8 +348,8 @@ func disks(b *browser) []string {
 func screen(t *testing.T, b *browser) {
 	srv := httptest.NewServer(Handler())
 	defer srv.Close()
-	b.ask("Page.navigate", object{"url": srv.URL + "/"}, nil)
-	b.until("document.readyState == 'complete'")
+	b.Ask("Page.navigate", object{"url": srv.URL + "/"}, nil)
+	b.Until("document.readyState == 'complete'")
 	lines := func(from, to int) string {
 		var s string
 		for i := from; i <= to; i++ {
@@ -380,7 +379,7 @@ func screen(t *testing.T, b *browser) {
 		{"\x1b[999;999Hq\x1b[99999999999999999999C\x1b[;;;;;m", strings.Repeat("|", 23) + strings.Repeat(" ", 79) + "q"},
 		{lines(1, 30), "1|2|3|4|5|6|7|8|9|10|11|12|13|14|15|16|17|18|19|20|21|22|23|24|25|26|27|28|29|30"},
 	} {
-		got := b.eval(fmt.Sprintf(`import("/screen.js").then(({Screen}) => {
+		got := b.Eval(fmt.Sprintf(`import("/screen.js").then(({Screen}) => {
 			const e = document.createElement("div"), said = [];
 			const s = new Screen(e, (t) => said.push(t));
 			s.write(Uint8Array.from(%s, (c) => c.charCodeAt(0)));

@@ -26,7 +26,11 @@ type Firewall struct {
 	newRules bool // since the last call of Changes
 	table    table
 	clients  table // is not reported to the backups
+	joined   bool  // the guest has connections that are older than the table
 }
+
+// Join tells the firewall that its guest continues from a snapshot. Servers may then speak first on connections that it has never seen.
+func (f *Firewall) Join() { f.joined = true }
 
 // Rules returns the rules in force.
 func (f *Firewall) Rules() []Rule { return f.rules }
@@ -48,7 +52,7 @@ func (f *Firewall) Admits(card event.DeviceID, frame []byte, now ft.Time, droppe
 	case upkeep, laterFragment: // the guest discards the fragments of a packet whose first one is missing
 		return true
 	case ordinary, echoRequest, echoReply:
-		if f.answers(card, p, now) {
+		if f.answers(card, p, now) || f.joined && mayBeAnswer(p) && p.From.Port() < firstClientPort { // the guest's acknowledgement takes it up
 			return true
 		}
 		if f.allows(p) {
@@ -177,7 +181,8 @@ func IsRequest(frame []byte) bool {
 }
 
 // MayBeAnswer reports whether a frame seems to continue a TCP connection that its receiver has opened. It opens none.
-func MayBeAnswer(frame []byte) bool {
-	p := parse(frame)
+func MayBeAnswer(frame []byte) bool { return mayBeAnswer(parse(frame)) }
+
+func mayBeAnswer(p summary) bool {
 	return p.kind == ordinary && p.Protocol == tcp && p.flags&syn == 0 && p.To.Port() >= firstClientPort
 }

@@ -436,3 +436,20 @@ func TestOldClientIsCutOff(t *testing.T) {
 	b.allow("tcp:22")
 	talk(false)
 }
+
+// A guest that was resumed hears its servers again, and nobody gets a new connection by that.
+func TestResumedGuestHearsItsServers(t *testing.T) {
+	for _, v := range families {
+		b, answer := newBench(t, "tcp:443"), v.in(tcp, ports(5432, 40000, ack, "rows"))
+		b.gets("an answer for a guest that has booted", answer, false)
+		b.Join()
+		b.gets("an answer", answer, true)
+		b.gets("a new connection", v.in(tcp, ports(5432, 40000, syn, "")), false)
+		b.gets("a client of a closed port", v.in(tcp, ports(1000, 22, ack, "data")), false)
+		b.gets("a client of a high port", v.in(tcp, ports(50000, 40000, ack, "data")), false)
+		b.gets("a datagram", v.in(udp, ports(53, 40000, 0, "data")), false)
+		b.sends(v.out(tcp, ports(40000, 5432, ack, "")))
+		b.failOver()
+		b.gets("an answer after a failover", answer, true)
+	}
+}

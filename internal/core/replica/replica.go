@@ -256,6 +256,9 @@ func NewPrimary(cfg Config, w World, m *machine.Machine, owned event.Epoch, devi
 	if m.Time() == 0 || cfg.Resumed { // a new machine's date is from when it was put together, which may have taken seconds
 		p.catchUpWall()
 	}
+	if cfg.Resumed {
+		r.firewall.Join()
+	}
 	if err := p.startEngine(0); err != nil {
 		return nil, err
 	}

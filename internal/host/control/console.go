@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/deadpeer"
 )
 
 // Hijack answers a request by an upgrade to ConsoleProtocol.
@@ -19,6 +20,7 @@ func Hijack(w http.ResponseWriter) (net.Conn, error) {
 		return nil, err
 	}
 	_ = conn.SetDeadline(time.Time{})
+	deadpeer.Limit(conn, viewerSilence)
 	if _, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", client.ConsoleProtocol); err != nil {
 		conn.Close()
 		return nil, err
@@ -40,3 +42,6 @@ func Splice(a, b io.ReadWriteCloser) {
 	b.Close()
 	<-ended
 }
+
+// viewerSilence is after how long a viewer whose machine has vanished gives up its place.
+const viewerSilence = 2 * time.Minute

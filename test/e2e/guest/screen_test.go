@@ -5,15 +5,12 @@
 package guest
 
 import (
-	"os/exec"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"tandem/client"
-	"tandem/internal/image"
-	"tandem/internal/image/debian"
 	"tandem/test/lab"
 )
 
@@ -23,24 +20,13 @@ func TestScreenOfRun(t *testing.T) {
 	lab.TypesOnScreen(t)
 }
 
-// giveBIOS puts the firmware into a daemon's cache of downloads, because a lab has no route to a mirror.
-func giveBIOS(l *lab.Lab, host string) {
-	file, err := debian.FetchFirmware(l.T.Context(), image.BIOS, debian.Options{})
-	if err == nil {
-		err = exec.Command("install", "-D", file, l.Path(host, "state", "downloads", "firmware", "bios.zip")).Run()
-	}
-	if err != nil {
-		l.T.Fatal(err)
-	}
-}
-
 // A VNC client on a host without a copy types into a protected VM. Its connection goes on after the
 // primary is killed, and after a live migration.
 func TestScreenFollowsVM(t *testing.T) {
 	t.Parallel()
 	hosts := []string{"n1", "n2", "n3"}
 	l, _ := lab.NewCluster(t, lab.Typewriter(t), hosts...)
-	giveBIOS(l, "n1")
+	l.GiveBIOS("n1")
 	l.Ask("n1", "create", "web", "--firmware", "bios", "--memory", "64M", "--ft", "--start", "--disk", "nbd://10.99.0.1:10809/web")
 	var vm client.VMInfo
 	protectedAgain := func() {

@@ -25,10 +25,40 @@ func (pl *Planner) MoveGaps(ctx context.Context, name string, query url.Values) 
 	if err := pl.checkMove(s, v, q); err != nil {
 		return nil, err
 	}
+	return pl.gaps(withMove(s, v, q), func(in cluster.Instance) bool { return in.VM == v.Name })
+}
+
+// withMove returns a copy of the records in which a move is ordered.
+func withMove(s *registry.Snapshot, v registry.VM, q client.MoveRequest) *registry.Snapshot {
 	trial := *s
 	trial.VMs = slices.Clone(s.VMs)
 	trial.VMs[slices.IndexFunc(s.VMs, func(w registry.VM) bool { return w.Name == v.Name })].Move = &client.Move{Role: q.Role, To: q.To, From: q.From}
-	return pl.gaps(&trial, func(in cluster.Instance) bool { return in.VM == v.Name })
+	return &trial
+}
+
+// PossibleMoves lists the moves of a VM that the cluster would accept now, and for which the host is suitable.
+func (pl *Planner) PossibleMoves(ctx context.Context, name string) ([]client.MoveRequest, error) {
+	_, s, v, err := pl.records.LoadVM(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	list := []client.MoveRequest{}
+	for _, role := range []string{observe.RolePrimary, observe.RoleBackup} {
+		for _, h := range s.Nodes {
+			q := client.MoveRequest{Role: role, To: h.Name}
+			if pl.checkMove(s, v, q) != nil {
+				continue
+			}
+			d, err := cluster.Plan(pl.observe(withMove(s, v, q), time.Now(), nil))
+			if err != nil {
+				return nil, err
+			}
+			if !slices.ContainsFunc(d.VMs, func(st cluster.Status) bool { return st.VM == name && st.Hold == cluster.NoHost }) {
+				list = append(list, q)
+			}
+		}
+	}
+	return list, nil
 }
 
 // EvacuationGaps lists the VMs whose protection an evacuation would interrupt. It changes nothing.

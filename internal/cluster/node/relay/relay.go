@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/deadpeer"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
@@ -190,12 +191,19 @@ type Opener func(ctx context.Context, vm string, query url.Values) (net.Conn, er
 
 // Console opens the console of a VM.
 func (rl *Relay) Console(ctx context.Context, vm string, query url.Values) (net.Conn, error) {
-	return rl.openStream(ctx, vm, "console", query, rl.table.ConsoleHere)
+	return rl.openStream(ctx, vm, "console", query, rl.table.ConsoleHere, watchedSilence)
 }
+
+// A server that loses its power closes no connection, so a stream from it ends after a silence. That also bounds how long the guest
+// may leave input unread, which an agent with a large file does.
+const (
+	watchedSilence = 3 * time.Second
+	pipedSilence   = 10 * time.Minute
+)
 
 // openStream opens the console or the screen of a VM, on whichever host its primary runs.
 // The records lag behind a failover or a move, so it looks again if the primary has just left.
-func (rl *Relay) openStream(ctx context.Context, vm, stream string, query url.Values, here Opener) (net.Conn, error) {
+func (rl *Relay) openStream(ctx context.Context, vm, stream string, query url.Values, here Opener, silence time.Duration) (net.Conn, error) {
 	for end := time.Now().Add(local.FindTime); ; time.Sleep(local.Tick) {
 		var conn net.Conn
 		p, _, _, err := rl.Find(ctx, vm)
@@ -208,6 +216,7 @@ func (rl *Relay) openStream(ctx context.Context, vm, stream string, query url.Va
 			conn, err = here(ctx, vm, query)
 		default:
 			if conn, err = rl.peers.DialPeer(ctx, p.Peer); err == nil {
+				deadpeer.Limit(conn, silence)
 				conn, err = client.Upgrade(conn, peers.PeerPath+"vms/"+url.PathEscape(vm)+"/"+stream+"?"+query.Encode())
 			}
 		}

@@ -15,7 +15,7 @@ import (
 
 // Screen opens the screen of a VM.
 func (rl *Relay) Screen(ctx context.Context, vm string, query url.Values) (net.Conn, error) {
-	return rl.openStream(ctx, vm, "screen", query, rl.table.ScreenHere)
+	return rl.openStream(ctx, vm, "screen", query, rl.table.ScreenHere, watchedSilence)
 }
 
 // Recording starts a recorder of a VM.
@@ -23,7 +23,7 @@ func (rl *Relay) Recording(ctx context.Context, vm string, query url.Values) (ne
 	if _, err := processes.RingOf(query); err != nil {
 		return nil, err
 	}
-	conn, err := rl.openStream(ctx, vm, "recording", query, rl.table.RecordingHere)
+	conn, err := rl.openStream(ctx, vm, "recording", query, rl.table.RecordingHere, watchedSilence)
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ func (rp *Reporter) infoWithSummary() client.Info {
 	i, view := rp.DaemonInfo(), rp.health.View.Load()
 	var vms []registry.VMInfo
 	switch {
-	case i.Name == "", i.Conditions.Has(condition.DaemonStarting):
+	case i.Name == "", i.Starting:
 		return i
 	case i.Trouble != "":
 		vms = rp.VMsHere()
@@ -84,7 +84,7 @@ func (rp *Reporter) DaemonInfo() client.Info {
 			i.Trouble = err.Error()
 		}
 		i.Conditions = rp.health.Conditions(i.Trouble)
-		i.Advice = rp.advisor.Advise()
+		i.Advice, i.Starting = rp.advisor.Advise(), i.Conditions.Has(condition.DaemonStarting)
 	}
 	return i
 }
@@ -123,6 +123,10 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 			}
 		}
 		i.Etcd, i.Health = rp.records.EtcdRoleOf(h.Name), survey.Node(h).State
+		if i.Standing = i.State; h.Witness || up {
+			i.Standing = cmp.Or(i.Health, client.Unknown)
+		}
+		i.Gone = !up && (!h.Witness || i.Health == client.Down)
 		i.Maintenance, _ = survey.Maintenance(h, rp.health.Voters())
 		if h.Evacuation != "" {
 			i.Entrances = judge.AddressesThrough(s, h.Name, time.Now())
@@ -136,6 +140,7 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 // info describes a VM. The plan must be made from the same records, or it could call a pair protected that no longer exists.
 func (rp *Reporter) info(s *registry.Snapshot, survey judge.Survey, v registry.VM, plan planner.VMPlan) registry.VMInfo {
 	i := registry.VMInfo{VM: v, Epoch: s.Claims[v.Name].Epoch, Template: s.Template(v)}
+	i.Version = observe.VersionOf(s, v)
 	facts := rp.factsOf(s, v, plan)
 	i.BackupsReady, i.BackupsWanted = facts.Plan.Backups, facts.Plan.Wanted
 	i.Agent, i.GuestFrozen = facts.Primary.Agent, facts.Primary.GuestFrozen
@@ -192,7 +197,7 @@ func (rp *Reporter) factsOf(s *registry.Snapshot, v registry.VM, plan planner.VM
 func obstacleOf(s *registry.Snapshot, v registry.VM, plan cluster.Status) string {
 	var parts []string
 	if plan.Until != 0 {
-		parts = append(parts, "the next try is at "+observe.TimeOf(plan.Until).Format(time.TimeOnly))
+		parts = append(parts, "the next try is at "+observe.TimeOf(plan.Until).UTC().Format(time.DateTime+" UTC"))
 	}
 	if plan.Fit[cluster.NoLabel].Count > 0 {
 		parts = append(parts, observe.WhyNoHost(s, v))

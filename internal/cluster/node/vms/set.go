@@ -161,6 +161,9 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (r
 	if v.Deleted {
 		return registry.VM{}, api.Refuse("%s is being deleted, and can no longer be changed", v.Name)
 	}
+	if err := observe.CheckVersion(ctx, s, v); err != nil { // of the very record that is replaced
+		return registry.VM{}, err
+	}
 	v.Revision++
 	v.Told = time.Now().Unix()
 	was, asked := v.Spec, []client.Event{}

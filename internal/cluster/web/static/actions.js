@@ -1,53 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // What can be done, as buttons. What hurts is asked for twice.
 
-import { h, toast } from "./dom.js";
+import { h, mount, toast, forgetTrouble } from "./dom.js";
 import { ask, vmPath } from "./api.js";
 import { state, may } from "./store.js";
-
-// confirm asks whether something is meant; fields may be in the question. It answers false or the form's values.
-// What act refuses is said in the question, which stays, with all that was typed.
-export function confirm({ title, text, yes, no = "Cancel", bad, fields = [], act }) {
-  return new Promise((done) => {
-    const trouble = h("p", { class: "note bad", role: "alert", hidden: true }), go = h("button", { type: "submit", id: "ask-yes", class: bad ? "bad" : "main" }, yes);
-    const form = h("form", { method: "dialog" },
-      h("h2", { id: "ask-title" }, title), text.map((t) => h("p", {}, t)), fields,
-      h("footer", {}, trouble, h("menu", {}, h("button", { type: "button", id: "ask-no", onclick: () => dialog.close() }, no), go)));
-    const dialog = h("dialog", { "aria-labelledby": "ask-title" }, form);
-    let answer = false;
-    form.addEventListener("submit", async (e) => {
-      const values = Object.fromEntries(new FormData(form));
-      if (!act) return (answer = values);
-      e.preventDefault();
-      go.disabled = true;
-      trouble.hidden = true;
-      try {
-        await act(values);
-        answer = values;
-        dialog.close();
-      } catch (err) {
-        trouble.textContent = err.message;
-        trouble.hidden = false;
-      }
-      go.disabled = false;
-    });
-    dialog.addEventListener("close", () => {
-      dialog.remove();
-      done(answer);
-    });
-    document.body.append(dialog);
-    dialog.showModal();
-    (fields.length ? form.querySelector("select, input, textarea") : form.querySelector("#ask-no")).focus();
-  });
-}
-
-// closeDialogs answers each open question with no. Those that are being carried out can be spared.
-export function closeDialogs({ spareBusy } = {}) {
-  for (const dialog of document.querySelectorAll("dialog")) if (!spareBusy || !dialog.querySelector("#ask-yes").disabled) dialog.close();
-}
+import { confirm } from "./dialog.js";
 
 const needsConfirmation = (e) => e.code === "needs-confirmation";
-const pressAgain = (e) => new Error(e.message.replace(/; this must be confirmed$/, "") + ". Press the button again to confirm.");
+const lossOf = (e) => e.message.replace(/; this must be confirmed$/, "") + ".";
+const pressAgain = (e) => new Error(lossOf(e) + " Press the button again to confirm.");
 
 // confirming makes the act of a dialog whose request the daemon may want confirmed. The dialog shows the
 // warning, and submitting the same values again confirms them.
@@ -72,6 +33,7 @@ function twice(bodyOf, send) {
 
 // run asks for something, says what came of it, and whether it was done.
 export async function run(what, ...request) {
+  forgetTrouble();
   try {
     await ask(...request);
     toast(what);
@@ -90,11 +52,16 @@ export function button(id, label, role, act, props = {}) {
 
 const change = (v, q, what) => run(what, "PATCH", vmPath(v.name), q);
 
-// start asks first if another site has replaced the VM.
+// start asks first if the daemon says that something would be lost.
 async function start(v) {
-  const replaced = v.conditions?.find((c) => c.kind === "replaced");
-  if (replaced && !(await confirm({ title: `Start the outdated ${v.name}?`, bad: true, yes: "Serve the old data", text: [`Another site has replaced this VM: ${replaced.evidence}.`, replaced.remedy] }))) return;
-  change(v, { power: true, ...(replaced && { force: true }) }, `${v.name} is being started`);
+  forgetTrouble();
+  try {
+    await ask("PATCH", vmPath(v.name), { power: true });
+    toast(`${v.name} is being started`);
+  } catch (e) {
+    if (!needsConfirmation(e)) return toast(e.message, true);
+    if (await confirm({ title: `Start ${v.name}?`, bad: true, yes: "Start anyway", text: [lossOf(e)] })) change(v, { power: true, force: true }, `${v.name} is being started`);
+  }
 }
 
 async function stop(v) {
@@ -133,17 +100,19 @@ async function acceptsGaps(path) {
 }
 
 async function move(v) {
-  const backups = [v.backup, ...(v.more_backups || [])].filter(Boolean), hasBackup = (n) => backups.some((c) => c.node === n.name);
-  const from = h("select", { name: "from", id: "ask-from", disabled: true }, backups.map((c) => h("option", { value: c.node }, c.node)));
-  const fit = [...state.nodes.values()].filter((n) => n.state === "up" && !n.evacuation && !n.cordoned && !n.witness && n.name !== v.primary?.node);
-  if (!fit.length) return toast("no other host is available to run this VM", true);
+  const possible = await ask("GET", vmPath(v.name, "/moves")).catch((e) => toast(e.message, true));
+  if (!possible?.length) return possible && toast(`no other host can take a copy of ${v.name} now`, true);
+  const backups = [v.backup, ...(v.more_backups || [])].filter(Boolean), option = (value, more = "") => h("option", { value }, value + more);
+  const from = h("select", { name: "from", id: "ask-from" }, backups.map((c) => option(c.node))), to = h("select", { name: "to", id: "ask-to" });
+  const role = h("select", { name: "role", id: "ask-role", onchange: offer }, [...new Set(possible.map((m) => m.role))].map((name) => option(name)));
+  function offer() {
+    from.disabled = role.value !== "backup";
+    mount(to, possible.filter((m) => m.role === role.value).map((m) => option(m.to, backups.some((c) => c.node === m.to) ? " (has a backup)" : "")));
+  }
+  offer();
   const q = await confirm({ title: `Migrate ${v.name}`, yes: "Migrate",
     text: ["This is a live migration: connections stay open. A new copy is made before the old one is removed. If that is impossible, you are asked to confirm."],
-    fields: [
-      h("label", {}, "Copy to move", h("select", { name: "role", id: "ask-role", onchange: (e) => (from.disabled = e.target.value !== "backup") }, h("option", { value: "primary" }, "primary"), v.ft && h("option", { value: "backup" }, "backup"))),
-      backups.length > 1 && h("label", {}, "Which backup", from),
-      h("label", {}, "To host", h("select", { name: "to", id: "ask-to" }, fit.map((n) => h("option", { value: n.name }, n.name + (hasBackup(n) ? " (has a backup)" : ""))))),
-    ] });
+    fields: [h("label", {}, "Copy to move", role), backups.length > 1 && h("label", {}, "Which backup", from), h("label", {}, "To host", to)] });
   if (q && await acceptsGaps(vmPath(v.name, "/move-gaps?" + new URLSearchParams(q)))) run(`the ${q.role} of ${v.name} is moving to ${q.to}`, "POST", vmPath(v.name, "/move"), q);
 }
 
@@ -153,7 +122,7 @@ async function remove(v) {
   const replicated = v.spec.disks?.some(isReplicated);
   if (await confirm({ title: `Delete ${v.name}?`, bad: true, yes: "Delete the VM",
     text: ["The VM is stopped as in a power cut, so a running guest loses what it has not written to disk. Its definition and history are deleted.",
-      replicated ? "Its snapshots and shared disks are kept. Its replicated disks stay on the hosts, unless you delete them too." : "Its disks and snapshots are kept."],
+      replicated ? "Its snapshots and shared disks are kept. Its replicated disks stay on the hosts, and the overview lists them, unless you delete them too." : "Its disks and snapshots are kept."],
     fields: replicated ? [h("label", { class: "check" }, h("input", { type: "checkbox", name: "disks", id: "ask-disks" }), "also delete its replicated disks, with all their data")] : [],
     act: (q) => ask("DELETE", vmPath(v.name, q.disks ? "?disks=delete&force=yes" : "?force=yes")) })) location.hash = "#/";
 }
@@ -225,8 +194,7 @@ async function bury(n) {
 
 // nodeActions are the buttons of a host.
 export function nodeActions(n) {
-  const gone = n.state === "down" || n.state === "dead" || (n.witness && n.health === "down");
-  const list = [gone && button("remove-" + n.name, "Remove …", "admin", () => bury(n), { class: "hurts" })];
+  const list = [n.gone && button("remove-" + n.name, "Remove …", "admin", () => bury(n), { class: "hurts" })];
   if (!n.witness)
     list.push(n.evacuation || n.cordoned
       ? button("restore-" + n.name, "Restore", "operate", () => run(`${n.name} can run VMs again`, "PATCH", "/nodes/" + encodeURIComponent(n.name), { evacuation: "", cordoned: false }))

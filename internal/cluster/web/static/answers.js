@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // The two answers about a VM: does its guest answer, and would a failover work now? Each has evidence of some age.
 
-import { h, ago } from "./dom.js";
+import { h, ago, now, when } from "./dom.js";
 import { statePill } from "./health.js";
 
 const questions = { guest_answers: "Guest answers", failover_works: "Failover works" };
 const tests = { frames: "test frames", disk: "flushed write", arbiter: "write to etcd", link: "link to the primary", address: "ARP or NDP", ping: "ping", port: "service port", check: "check",
   unique: "no duplicate address", neighbour: "ARP to a neighbour", "full-size": "full-sized ARP", "guest-mac": "ARP as the guest", witness: "the witness's probes", broadcasts: "neighbours' broadcasts" };
 
-const age = (time) => time && h("span", { class: "age" }, ago(Date.now() - Date.parse(time)));
+const age = (time) => time && h("span", { class: "age" }, ago(now() - Date.parse(time)));
 
 // hasAnswers is false for a VM that is off on purpose.
-export const hasAnswers = (v) => !!v.guest_answers && v.power && v.primary?.state !== "powered off";
+export const hasAnswers = (v) => !!v.guest_answers && !v.stopped;
 
 function verdict(v, question) {
   const word = v[question].verdict, wanted = v.ft || question === "guest_answers";
@@ -24,14 +24,14 @@ export const answers = (v) => hasAnswers(v) && h("dl", { class: "answers" }, Obj
 
 function observation(o) {
   const card = (o.card ? `, card ${o.card + 1}` : "") + (o.vlan ? `, VLAN ${o.vlan}` : "");
-  return h("li", {}, h("span", {}, tests[o.test] || o.test, o.check && " " + o.check, h("small", {}, ` from ${o.host}${card}`)), statePill(o.result),
+  return h("li", {}, h("span", {}, tests[o.test] || o.test, o.check && " " + o.check, h("small", {}, ` from ${o.host}${card}`)), statePill(o.result, o.result === "ignored" ? "unanswered" : o.result),
     h("span", { class: "muted small" }, o.passed && [o.result !== "passed" && "last passed ", age(o.passed)],
       o.passed && o.detail && ": ", o.detail));
 }
 
 function served(v, host) {
   const until = v.failover_works.served?.[host];
-  return h("p", { class: "muted small" }, until ? `It served from ${host} until ${new Date(until).toLocaleString()}.` : `It has never been seen to serve from ${host}.`);
+  return h("p", { class: "muted small" }, until ? `It served from ${host} until ${when(new Date(until))}.` : `It has never been seen to serve from ${host}.`);
 }
 
 // evidence is the long form, for a VM's page.

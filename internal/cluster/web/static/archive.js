@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // A VM's archive: the moments that it has, and what can be made of one.
 
-import { h, put, bytes, seconds, when, day, clock, toast, shown } from "./dom.js";
+import { h, put, bytes, seconds, when, day, clock, toast, shown, now } from "./dom.js";
 import { ask, download, vmPath } from "./api.js";
 import { state, watch } from "./store.js";
-import { confirm, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { button } from "./actions.js";
 import { timeAxis } from "./axis.js";
 import { fileBrowser } from "./files.js";
 
@@ -24,7 +25,7 @@ function status(v) {
   const a = v.archive;
   if (!a) return h("p", { class: "muted" }, "The VM has no archive. With one, it can be rewound to any second, also after the loss of the whole cluster.");
   return [h("p", { class: a.behind ? "note bad" : "muted" }, `The history goes to ${a.name}. `,
-    a.saved && `The last ${seconds(Math.max(1, (Date.now() - Date.parse(a.saved)) / 1000))} would be lost with the cluster. `,
+    a.saved && `The last ${seconds(Math.max(1, (now() - Date.parse(a.saved)) / 1000))} would be lost with the cluster. `,
     !a.saved && a.traffic && "No moment is known to be restorable. ",
     a.copied > 0 && "A base is being taken. ", a.verified && !a.verify_error && `A restore was rehearsed at ${when(new Date(a.verified))}. `, a.trouble),
   ...(a.risks || []).map((r) => h("p", { class: "note bad" }, "Attention: " + r.text)),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The time axis of an archive: its stretches, the guest's activity and the VM's events.
 
-import { h, svg, put, bytes, when } from "./dom.js";
+import { h, svg, put, bytes, when, now } from "./dom.js";
 import { ask, vmPath } from "./api.js";
 import { mark } from "./history.js";
 
@@ -35,7 +35,7 @@ export function timeAxis(name, pick) {
   const element = h("div", {}, strip, h("p", { class: "actions" }, zoomer("zoom-in", "Zoom in", 1 / 4), zoomer("zoom-out", "Zoom out", 4), zoomer("zoom-all", "Show all", Infinity)));
   let shown = { stretches: [] }, zoomed = null, past = nothing, loaded = "";
 
-  const whole = () => ({ begin: shown.stretches[0].from, end: Math.max(Date.now(), shown.stretches[0].from + shortest) });
+  const whole = () => ({ begin: shown.stretches[0].from, end: Math.max(now(), shown.stretches[0].from + shortest) });
 
   function zoom(factor) {
     const all = whole(), { begin, end } = zoomed || all, length = Math.max((end - begin) * factor, shortest);
@@ -46,7 +46,7 @@ export function timeAxis(name, pick) {
 
   // load asks for the activity once a minute, and when the axis begins elsewhere.
   async function load(begin) {
-    const key = begin + " " + Math.floor(Date.now() / 60000);
+    const key = begin + " " + Math.floor(now() / 60000);
     if (loaded === key) return;
     loaded = key;
     const answer = await ask("GET", vmPath(name, "/history?points=1500&since=" + new Date(begin - shortest).toISOString())).catch(() => nothing);

@@ -3,7 +3,8 @@
 
 import { h } from "./dom.js";
 import { ask, vmPath } from "./api.js";
-import { confirm, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { button } from "./actions.js";
 import { menu } from "./hardware.js";
 
 export const lines = (label, name, list, placeholder) => h("label", { class: "wide" }, label,
@@ -19,7 +20,7 @@ function changesOf(spec, q) {
 }
 
 const edit = ({ name, spec }) => confirm({ title: `Checks of ${name}`, yes: "Save",
-  text: ["Say what a working service answers. Write one check on each line, as for --check and --check-command."],
+  text: ["Say what a working service answers. Write one check on each line."],
   fields: [
     h("label", {}, "Address that clients use", h("input", { name: "address", id: "ask-address", placeholder: "found by itself", value: spec.service_address, autocomplete: "off" })),
     h("label", {}, "Port that must accept connections", h("input", { type: "number", name: "port", id: "ask-port", min: 1, max: 65535, placeholder: "none", value: spec.service_port || undefined })),

@@ -3,7 +3,7 @@
 
 import { h } from "./dom.js";
 import { vmPath, socketTo } from "./api.js";
-import { state } from "./store.js";
+import { state, changes } from "./store.js";
 import { Screen, bytesOf } from "./screen.js";
 
 const again = 700, later = 3000; // ms between two tries, and while the VM does not run
@@ -32,24 +32,38 @@ export function openConsole(name, closed) {
 
   function join() {
     if (over) return;
+    if (state.link === "lost") return retry();
     say(before ? "reconnecting …" : "connecting …");
-    const s = (socket = socketTo(vmPath(name, "/console") + (before ? "?recent=no" : "")));
-    s.onopen = () => {
+    socket = socketTo(vmPath(name, "/console") + (before ? "?recent=no" : ""));
+    socket.onopen = () => {
       before = true;
       say("connected");
     };
-    s.onmessage = (e) => screen.write(new Uint8Array(e.data));
-    s.onclose = () => {
-      if (over) return;
-      const runs = state.vms.get(name)?.primary?.state === "running";
-      say(runs ? "the primary is gone or unreachable; reconnecting …" : "the VM is not running");
-      setTimeout(join, runs ? again : later);
-    };
+    socket.onmessage = (e) => screen.write(new Uint8Array(e.data));
+    socket.onclose = retry;
   }
+
+  function hangUp() {
+    if (socket) socket.onclose = socket.onmessage = socket.onopen = null;
+    socket?.close();
+    socket = null;
+  }
+
+  function retry() {
+    hangUp();
+    const runs = state.vms.get(name)?.primary?.state === "running";
+    say(state.link === "lost" ? "the server does not answer; reconnecting …" : runs ? "the primary is gone or unreachable; reconnecting …" : "the VM is not running");
+    setTimeout(join, runs ? again : later);
+  }
+
+  // A server that loses its power closes no connection, but the page's stream notices.
+  const followLink = () => socket && state.link === "lost" && retry();
+  changes.addEventListener("draw", followLink);
 
   function stop() {
     over = true;
-    socket?.close();
+    hangUp();
+    changes.removeEventListener("draw", followLink);
     element.remove();
     closed();
   }

@@ -4,7 +4,8 @@
 import { h, put, diskBytes } from "./dom.js";
 import { ask, vmPath } from "./api.js";
 import { state } from "./store.js";
-import { confirm, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { button } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
 import { networksOf, backupsMenu, crashMenu, isoField } from "./hardware.js";
 

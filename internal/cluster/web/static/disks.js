@@ -3,8 +3,9 @@
 
 import { h, put, bytes, diskBytes, toast } from "./dom.js";
 import { ask, vmPath } from "./api.js";
-import { state } from "./store.js";
-import { confirm, confirming, destroying, run, button, isReplicated } from "./actions.js";
+import { state, watch } from "./store.js";
+import { confirm } from "./dialog.js";
+import { confirming, destroying, run, button, isReplicated } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
 import { cdromRow } from "./hardware.js";
 
@@ -107,4 +108,21 @@ export function disksCard(name) {
     put(root, rows.length ? rows : h("li", { class: "muted" }, "This VM has no drives."));
   }
   return { element: root, draw, stop: () => clearTimeout(timer) };
+}
+
+// unusedDisksCard lists the replicated disks that are in no drive, such as those of deleted VMs.
+export function unusedDisksCard() {
+  const element = h("section", { class: "card", id: "unused-disks", hidden: true });
+  const files = watch(() => "/disks", { stale: (kind) => kind === "gone" || kind === "added", every: () => 10000 });
+  const remove = ({ disk, vm }) => confirm({ title: `Delete this disk of ${vm}?`, bad: true, yes: "Delete the disk", text: [`${disk} is deleted from all hosts, with all its data.`],
+    act: () => ask("DELETE", `/disks/${encodeURIComponent(disk)}?force=yes`) }).then(files.refresh);
+  const row = ([disk, copies]) => h("li", { "data-key": disk }, h("strong", {}, copies[0].vm),
+    h("span", { class: "place" }, h("code", {}, disk), h("small", {}, " " + copies.map((f) => `${bytes(f.used)} on ${f.host}, ${f.state}`).join("; "))),
+    h("span", { class: "actions" }, button("delete-" + disk, "Delete …", "admin", () => remove(copies[0]), { class: "hurts" })));
+  function draw() {
+    const all = [...Map.groupBy(files.value || [], (f) => f.disk)], unused = all.filter(([, copies]) => copies.every((f) => f.slot === undefined));
+    element.hidden = !unused.length;
+    put(element, h("h2", {}, "Disks that no VM uses"), h("ol", { class: "disks" }, unused.map(row)));
+  }
+  return { element, draw };
 }

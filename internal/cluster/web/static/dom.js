@@ -103,13 +103,23 @@ export function bytes(n) {
 // diskBytes converts a size in GiB to whole MiB, because a disk consists of whole sectors.
 export const diskBytes = (gib) => Math.ceil(gib * 1024) * 2 ** 20;
 
+// now is the time by the daemon's clock, which has made all times that the page shows. setClock takes the header Date of an answer.
+let ahead = 0;
+export const now = () => Date.now() + ahead;
+
+export function setClock(date) {
+  const seen = Date.parse(date) + 500 - Date.now(); // the header has whole seconds
+  if (Math.abs(seen - ahead) > 2000) ahead = seen;
+}
+
+// zone is the browser's time zone, in which the page shows every time.
+export const zone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
+
 const two = (n) => String(n).padStart(2, "0");
 export const clock = (t) => two(t.getHours()) + ":" + two(t.getMinutes()) + ":" + two(t.getSeconds());
 export const day = (t) => t.getFullYear() + "-" + two(t.getMonth() + 1) + "-" + two(t.getDate());
-export function when(t) {
-  const date = new Date().toDateString() === t.toDateString() ? "" : day(t) + " ";
-  return date + clock(t);
-}
+export const dated = (t) => day(t) + " " + clock(t);
+export const when = (t) => (day(new Date(now())) === day(t) ? clock(t) : dated(t));
 
 export function ago(ms) {
   const s = Math.max(0, ms / 1000);
@@ -119,13 +129,16 @@ export function ago(ms) {
   return Math.floor(s / 86400) + " days ago";
 }
 
-// toast says what came of something; trouble stays until it is clicked away.
+// toast says what came of something. It goes when the user leaves the page, and trouble also when something else has been tried.
 export function toast(text, bad) {
   const e = h("div", { class: "toast" + (bad ? " bad" : "") }, h("span", {}, text),
     h("button", { type: "button", class: "quiet", "aria-label": "Dismiss", onclick: () => e.remove() }, "×"));
   document.getElementById("toasts").append(e);
-  if (!bad) setTimeout(() => e.remove(), 6000);
+  const expire = () => (e.matches(":hover, :focus-within") ? setTimeout(expire, 1000) : e.remove());
+  setTimeout(expire, bad ? 30000 : 6000);
 }
+
+export const forgetTrouble = () => document.querySelectorAll(".toast.bad").forEach((e) => e.remove());
 
 // shown draws a watched answer, or says why there is none. The banner tells of a lost connection.
 export function shown(w, draw, tag = "p") {

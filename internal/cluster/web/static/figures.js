@@ -2,7 +2,7 @@
 // How a VM does, and did: what its guest uses, and what protection costs it. The last five
 // minutes come with the stream, the rest is what the daemon has kept.
 
-import { h, put, mount, seconds, rate, percent, bytes, flow, shown } from "./dom.js";
+import { h, put, mount, seconds, rate, percent, bytes, flow, shown, now } from "./dom.js";
 import { vmPath } from "./api.js";
 import { state, watch, redraw } from "./store.js";
 import { plot, ranges } from "./plot.js";
@@ -35,7 +35,7 @@ export function figuresOf(name) {
   const element = h("section", { class: "figures-of", "aria-label": "Charts" },
     h("div", { class: "bar" }, h("h2", {}, "Guest"), tabs), words, h("div", { class: "plots" }, all.slice(0, guest.length).map((f) => f.figure)), cost);
   mount(cost, h("h2", {}, "Protection"), h("div", { class: "plots" }, all.slice(guest.length).map((f) => f.figure)));
-  const since = () => new Date(Math.floor(Date.now() / again) * again - ranges[chosen].span * 1000).toISOString();
+  const since = () => new Date(Math.floor(now() / again) * again - ranges[chosen].span * 1000).toISOString();
   const history = watch(() => chosen && vmPath(name, "/history?since=" + since())), nothing = { step_seconds: 60, points: [] };
   let past = nothing; // it stays while the next minute loads
 
@@ -45,13 +45,13 @@ export function figuresOf(name) {
   }
 
   function draw() {
-    const now = Date.now(), range = ranges[chosen], live = chosen === 0;
+    const range = ranges[chosen], live = chosen === 0;
     past = history.value || past;
     put(tabs, ranges.map((r, i) => h("button", { type: "button", id: "range-" + i, class: "quiet", "aria-pressed": String(i === chosen), onclick: () => choose(i) }, r.label)));
     const points = live
       ? (state.samples.get(name) || []).map((x) => ({ t: Date.parse(x.time) / 1000, epoch: x.epoch, mean: x, most: x }))
       : past.points.map((p) => ({ t: Date.parse(p.time) / 1000 + past.step_seconds / 2, mean: p.mean, most: p.most }));
-    all.forEach((f) => f.update(points, range, live ? 1 : past.step_seconds, now));
+    all.forEach((f) => f.update(points, range, live ? 1 : past.step_seconds, now()));
     put(words, !live && (summary(past.points) || shown(history, () => "No history for this period yet. Measurements are added at the end of each minute.", "span")));
     cost.hidden = !state.vms.get(name)?.ft && live;
   }

@@ -2,11 +2,12 @@
 // The rules of a VM's firewall, and the packets that were dropped.
 
 import { ask, vmPath } from "./api.js";
-import { confirm, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { button } from "./actions.js";
 import { lines, linesOf } from "./checks.js";
 
 const edit = ({ name, spec }) => confirm({ title: `Firewall of ${name}`, yes: "Save",
-  text: ["Write one rule on each line, as for --allow. Only what the rules name reaches the guest, together with answers to what it has sent. Without any rule, everything does."],
+  text: ["Write one rule on each line. Only what the rules name reaches the guest, together with answers to what it has sent. Without any rule, everything does."],
   fields: [lines("Rules", "allow", spec.allow, "tcp:443\ntcp:5432,from=web")],
   act: (q) => ask("PATCH", vmPath(name), { settings: { allow: linesOf(q.allow) } }) });
 

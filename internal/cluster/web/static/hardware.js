@@ -3,7 +3,8 @@
 
 import { h } from "./dom.js";
 import { ask, vmPath } from "./api.js";
-import { confirm, run, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { run, button } from "./actions.js";
 
 // The daemon gives this label to every VM that boots through UEFI or BIOS, even if its image names the firmware.
 export const hasPCFirmware = (v) => !!v?.spec.labels?.includes("x86-64 firmware");
@@ -32,7 +33,7 @@ const boot = (v) => confirm({ title: `Boot order of ${v.name}`, yes: "Save", tex
   act: (q) => set(v, q) });
 
 const cards = (v) => confirm({ title: `Network cards of ${v.name}`, yes: "Save",
-  text: ["Write one card on each line, as for --network. For example: route:10.0.0.50, tap:fw1,bridge=br0,vlan=20 or switch:10.0.0.9:7077",
+  text: ["Write one card on each line. For example: route:10.0.0.50, tap:fw1,bridge=br0,vlan=20 or switch:10.0.0.9:7077",
     ...(v.power ? ["While the VM runs, only the addresses, mtu= and dns= of its routed card can change."] : [])],
   fields: [h("label", { class: "wide" }, "Cards", h("textarea", { name: "cards", id: "ask-cards", rows: 4, spellcheck: "false" }, networksOf(v.spec).join("\n")))],
   act(q) {

@@ -2,13 +2,13 @@
 // What is shown: log in, the cluster, a VM. Addresses are fragments, so that the server
 // need know nothing of them.
 
-import { h, put, mount, toast } from "./dom.js";
+import { h, put, mount, toast, forgetTrouble, when, zone } from "./dom.js";
 import { state, changes, followPaths, stopWatching, enter, login, logout, may, limited } from "./store.js";
 import { overview } from "./overview.js";
 import { vmPage } from "./vm.js";
 import { reportPage } from "./report.js";
 import { auditPage } from "./audit.js";
-import { confirm, closeDialogs } from "./actions.js";
+import { confirm, closeDialogs } from "./dialog.js";
 import { drawRunning } from "./tasks.js";
 
 const $ = (id) => document.getElementById(id);
@@ -19,8 +19,9 @@ function drawTop() {
   put($("top"), h("a", { href: "#/", class: "brand", id: "home" }, h("img", { src: "icon.svg", alt: "", width: 22, height: 22 }), "tandem"),
     me && h("span", { class: "where" }, info.name ? "node " + info.name : ""),
     h("span", { class: "space" }),
+    me && h("span", { class: "where", id: "zone", title: "the time zone of all times on this page" }, zone()),
     me && h("span", { class: "link " + link, role: "status" }, { live: "live", lost: "connection lost", connecting: "connecting" }[link]),
-    me && h("span", { class: "who", title: me.expires ? "until " + new Date(me.expires).toLocaleString() : "" }, me.by === "socket" ? "local" : `${me.name} (${me.role}${me.vms ? " of " + me.vms.join(", ") : ""})`),
+    me && h("span", { class: "who", title: me.expires ? "until " + when(new Date(me.expires)) : "" }, me.by === "socket" ? "local" : `${me.name} (${me.role}${me.vms ? " of " + me.vms.join(", ") : ""})`),
     me && h("a", { href: "#/report", id: "report" }, "Report"),
     may("admin") && !limited() && h("a", { href: "#/audit", id: "audit" }, "Audit"),
     h("a", { href: "manual/", target: "_blank", id: "manual" }, "Manual"),
@@ -30,9 +31,9 @@ function drawTop() {
 }
 
 function banner() {
-  const { name, trouble, conditions } = state.info;
+  const { name, trouble, starting } = state.info;
   if (state.link === "lost") return `The connection to ${name || "the daemon"} is lost, so nothing here is current. This page reconnects by itself, and any other server shows the cluster too.`;
-  if (conditions?.some((c) => c.kind === "daemon-starting")) return "";
+  if (starting) return "";
   if (trouble) return "The cluster cannot be managed at the moment: " + trouble;
   return name === "" ? "This host is not in a cluster yet: run tandem cluster init, or tandem cluster join with a token." : "";
 }
@@ -68,6 +69,7 @@ function drawLogin() {
 
 function route() {
   closeDialogs();
+  forgetTrouble();
   stopWatching();
   page?.close?.();
   page = null;

@@ -4,7 +4,8 @@
 import { h, put, toast, shown } from "./dom.js";
 import { ask } from "./api.js";
 import { watch, may, limited } from "./store.js";
-import { confirm, run, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { run, button } from "./actions.js";
 import { choice } from "./choice.js";
 
 const refreshEvery = 10000; // ms; the stream does not carry the targets

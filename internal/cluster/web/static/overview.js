@@ -13,6 +13,7 @@ import { component, componentCards, failed, resync, singlePoints, statePill, tro
 import { brief, clusterVerdict, level, unknownNote } from "./verdict.js";
 import { tasksCard } from "./tasks.js";
 import { deletedCard } from "./snapshots.js";
+import { unusedDisksCard } from "./disks.js";
 import { lastDays } from "./report.js";
 
 // look is how a status word looks: a class and a sign, so that colour is not all.
@@ -22,7 +23,7 @@ export function look(v) {
   const worst = level(v.conditions);
   if (worst) return [worst, worst === "bad" ? "▲" : "◐", v.status];
   if (v.protected) return ["good", "●", v.status];
-  return v.conditions?.some((c) => c.kind === "off") ? ["off", "○", v.status] : ["plain", "◌", v.status];
+  return v.stopped ? ["off", "○", v.status] : ["plain", "◌", v.status];
 }
 
 export function pill(v) {
@@ -37,14 +38,6 @@ export function filling(v) {
   if (f.over) return h("p", { class: "note bad" }, `${f.intact ? "The restore failed, and the disks are unchanged" : "The disks are incomplete"}: ${f.over}`);
   const part = f.size ? f.done / f.size : 0;
   return h("div", { class: "moving" }, h("span", { class: "small" }, `filling the disks from ${f.from}: ${Math.floor(part * 100)} %`), h("progress", { value: part, max: 1, "aria-label": "written" }));
-}
-
-// service says whether somebody answers at the port that the VM is to serve; null, if it has none.
-export function service(v) {
-  const port = v.spec.service_port, yes = newest(v.name)?.service_answers;
-  if (!port || !v.power) return null;
-  const [kind, sign, word] = yes === undefined ? ["wait", "◐", "has not been checked yet"] : yes ? ["good", "●", "answers"] : ["bad", "▲", "does not answer"];
-  return h("span", { class: "pill service " + kind }, h("span", { "aria-hidden": "true" }, sign), ` port ${port} ${word}`);
 }
 
 // address is the one at which the guest answers, or else the first that its agent names.
@@ -79,24 +72,16 @@ function figures(v) {
 
 function card(v, days) {
   return h("article", { class: "card vm" + (state.unknown.has(v.name) ? " unsure" : ""), "data-vm": v.name, "data-key": v.name },
-    h("header", {}, h("h3", {}, h("a", { href: "#/vm/" + encodeURIComponent(v.name), id: "vm-" + v.name }, v.name)), address(v), h("span", { class: "pills" }, pill(v), service(v))),
+    h("header", {}, h("h3", {}, h("a", { href: "#/vm/" + encodeURIComponent(v.name), id: "vm-" + v.name }, v.name)), address(v), pill(v)),
     unknownNote(v), brief(v), filling(v), resync(v), singlePoints(v, true), answers(v),
     h("p", { class: "pair" }, copy("primary", v.primary), h("span", { class: "arrow", "aria-hidden": "true" }, "⇄"), copy("backup", v.backup), ...(v.more_backups || []).map((c) => copy("backup", c))),
     v.primary && h("dl", { class: "figures" }, figures(v)),
     days, foot(v));
 }
 
-// nodeState is up, degraded, down, dead or unknown. While etcd is unavailable the list of nodes is
-// out of date, and the daemon's own checks count.
-function nodeState(n) {
-  if (n.state === "dead") return n.state;
-  if (state.info.trouble) return component(n.witness ? "witness" : "host", n.name)?.state || "unknown";
-  return n.witness ? n.health || "unknown" : n.state;
-}
-
 function host(n) {
   const used = Math.max(0, n.memory - n.memory_left), part = n.memory ? used / n.memory : 0;
-  const word = nodeState(n), c = component(n.witness ? "witness" : "host", n.name);
+  const word = n.standing, c = component(n.witness ? "witness" : "host", n.name);
   return h("article", { class: "card host", "data-key": n.name },
     h("header", {}, h("h3", {}, n.name, n.self && h("small", {}, " this node")), statePill(word, n.witness ? "witness " + word : word)),
     c && failed(c) && h("p", { class: "bad-text small" }, trouble(c)),
@@ -129,10 +114,10 @@ export function overview(root) {
   const sums = h("dl", { class: "sums" }), vms = h("div", { class: "grid" }), hosts = h("div", { class: "grid hosts" });
   const filter = h("input", { type: "search", id: "filter", placeholder: "Filter VMs  ( / )", "aria-label": "Filter VMs", oninput: redraw });
   const attention = h("div"), servers = h("section"), outages = h("section", { class: "card outages" });
-  const notifications = notificationsCard(), tasks = tasksCard("", 8), deleted = deletedCard(), daysOf = lastDays();
+  const notifications = notificationsCard(), tasks = tasksCard("", 8), deleted = deletedCard(), unused = unusedDisksCard(), daysOf = lastDays();
   const incidents = watch(() => "/incidents", { stale: (kind) => kind === "event" || kind === "gone", every: () => 60000 });
   mount(root, h("h1", { class: "sr" }, "Cluster"), attention, sums,
-    h("div", { class: "bar" }, h("h2", {}, "VMs"), filter, h("span", {}, createButton())), vms, deleted.element,
+    h("div", { class: "bar" }, h("h2", {}, "VMs"), filter, h("span", {}, createButton())), vms, deleted.element, unused.element,
     h("h2", {}, "Hosts"), hosts, servers, outages, tasks.element, notifications.element);
   let order = [];
 
@@ -154,8 +139,8 @@ export function overview(root) {
   }
   function drawHealth() {
     const cards = componentCards("store", "switch", "link"), troubles = incidents.value?.newest || [];
-    put(attention, clusterVerdict());
-    put(hosts, state.nodes.size ? [...state.nodes.values()].sort(byName).map(host) : componentCards("host", "witness"));
+    put(attention, clusterVerdict([...state.vms.values()].sort(byNeed)));
+    put(hosts, state.nodes.size && !state.info.trouble ? [...state.nodes.values()].sort(byName).map(host) : componentCards("host", "witness"));
     put(servers, h("h2", {}, "Stores, switches and links"), h("div", { class: "grid" }, cards));
     put(outages, h("h2", {}, "Outages, crashes and restarts"), incidentList(troubles));
     [attention.hidden, servers.hidden, outages.hidden] = [!attention.firstChild, !cards.length, !troubles.length];
@@ -167,5 +152,5 @@ export function overview(root) {
       loadSamples(v.name);
     }
   }
-  return { title: "", draw: () => [loadPast, drawSums, drawVMs, drawHealth, deleted.draw, tasks.draw, notifications.draw].forEach((draw) => draw()) };
+  return { title: "", draw: () => [loadPast, drawSums, drawVMs, drawHealth, deleted.draw, unused.draw, tasks.draw, notifications.draw].forEach((draw) => draw()) };
 }

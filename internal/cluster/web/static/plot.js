@@ -2,7 +2,7 @@
 // Numbers as lines, of the last minutes or of weeks. SVG takes its colours from the style
 // sheet, so light and dark need nothing here.
 
-import { h, svg, put, clock, day } from "./dom.js";
+import { h, svg, put, clock, day, now } from "./dom.js";
 
 const W = 480, H = 160, left = 74, bottom = 18, top = 20;
 
@@ -119,7 +119,7 @@ export function plot({ title, about, lines, format, least, most, scale = 1, kind
 
 // spark is a line of the last minute, without axes.
 export function spark(list, of, kind, label) {
-  const end = Date.now() / 1000, begin = end - 60;
+  const end = now() / 1000, begin = end - 60;
   const near = list.filter((s) => Date.parse(s.time) / 1000 > begin);
   const peak = Math.max(1e-9, ...near.map((s) => of(s) || 0));
   const d = near.map((s, i) => (i ? "L" : "M") + (((Date.parse(s.time) / 1000 - begin) / 60) * 120).toFixed(1) + " " + (26 - ((of(s) || 0) / peak) * 22).toFixed(1)).join("");

@@ -3,7 +3,8 @@
 
 import { h, put, bytes, when } from "./dom.js";
 import { ask, vmPath } from "./api.js";
-import { confirm, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { button } from "./actions.js";
 
 const maxLines = 200;
 
@@ -33,7 +34,7 @@ export function putBackPanel(vm) {
       text: [`This writes ${paths(plan.restore)} with ${bytes(plan.bytes)} into the running guest. The archive keeps the present files, so you can undo it.`],
       fields: [lines(plan.paths.map((p) => `${p.path}  (${p.why.join(", ")})`), plan.restore + plan.added), lines(plan.warnings || []),
         h("label", { class: "check" }, h("input", { type: "checkbox", name: "remove", id: "ask-remove", checked: q.remove_added }), `also remove what was added since: ${paths(plan.added)}`),
-        plan.warnings && h("label", { class: "check" }, h("input", { type: "checkbox", name: "force", id: "ask-force" }), "also replace files that are open for writing, and lose what is written to them afterwards (--force)")].filter(Boolean) });
+        plan.warnings && h("label", { class: "check" }, h("input", { type: "checkbox", name: "force", id: "ask-force" }), "also replace files that are open for writing, and lose what is written to them afterwards")].filter(Boolean) });
     if (!answer) return;
     const r = await request(`Putting ${q.path} back. The task continues if you leave this page.`, { ...q, remove_added: !!answer.remove, force: !!answer.force || undefined });
     tell(q, r, `Put back ${paths(r.restore)} as of ${then}, and checked the result.` + (r.added > 0 ? ` ${answer.remove ? "Removed" : "Kept"} what was added since: ${paths(r.added)}.` : ""));

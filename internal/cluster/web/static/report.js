@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The record of outages: a bar of days for each VM, and a month's report that can be printed.
 
-import { h, put, mount, shown } from "./dom.js";
+import { h, put, mount, shown, dated, zone } from "./dom.js";
 import { watch } from "./store.js";
 
 const expected = (s) => s.served + s.down + s.unobserved;
@@ -15,8 +15,7 @@ function length(seconds) {
   return parts.filter(([n]) => n).map((p) => p.join(" ")).join(" ") || "0 s";
 }
 
-// stamp keeps the server's time zone, in which the days are counted.
-const stamp = (time) => time.slice(0, 19).replace("T", " ");
+const stamp = (time) => dated(new Date(time));
 
 function describeDay({ date, seconds: s }) {
   if (!expected(s)) return [s.off ? "off" : "none", `${date}: ${s.off ? "off" : "no record"}`];
@@ -62,7 +61,7 @@ function summary(r) {
   const row = ({ vm, seconds: s, times_down: outages = 0, failures_spared: spared = 0 }) =>
     [vm, share(s.served, s), share(s.protected, s), length(s.down), length(s.unobserved), length(s.off), outages, spared];
   return h("section", { class: "card", id: "report-summary" },
-    h("p", { class: "muted" }, `From ${stamp(r.from)} to ${stamp(r.to)} (UTC${/[+-]\d\d:\d\d$/.exec(r.to) || ""}). The shares are of the time in which a VM should have run.`),
+    h("p", { class: "muted" }, `From ${stamp(r.from)} to ${stamp(r.to)} (${zone()}). Days and months are those of the server, at UTC${/[+-]\d\d:\d\d$/.exec(r.to) || ""}. The shares are of the time in which a VM should have run.`),
     r.vms.length ? table(["VM", "Served", "Protected", "Down", "Unobserved", "Off", "Outages", "Failures spared"], r.vms.map(row)) : h("p", {}, "There are no VMs."));
 }
 

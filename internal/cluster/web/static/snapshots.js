@@ -4,7 +4,8 @@
 import { h, put, bytes, when, shown } from "./dom.js";
 import { ask, vmPath } from "./api.js";
 import { state, watch, eventOf } from "./store.js";
-import { confirm, run, button, destroys, destroying } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { run, button, destroys, destroying } from "./actions.js";
 import { clone } from "./create.js";
 
 const hour = 3600;

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // What is known of the cluster. One stream keeps it true: it carries the hosts and the VMs, and says when anything else is out of date.
 
+import { now } from "./dom.js";
 import { ask, session, vmPath } from "./api.js";
+import { parse } from "./wording.js";
 
 export const state = {
   me: null, info: {}, nodes: new Map(), vms: new Map(), samples: new Map(),
@@ -134,8 +136,8 @@ function follow() {
     s.addEventListener(kind, (e) => {
       expectMore(s);
       if (kind === "reset") reload(s);
-      else if (waiting) waiting.push([kind, JSON.parse(e.data)]);
-      else take(kind, JSON.parse(e.data));
+      else if (waiting) waiting.push([kind, parse(e.data)]);
+      else take(kind, parse(e.data));
     });
   }
   expectMore(s);
@@ -231,5 +233,5 @@ export const loadSamples = (name) => ask("GET", vmPath(name, "/samples")).then((
 // newest is the newest sample of a VM, if it is one of the last seconds.
 export function newest(name) {
   const x = state.samples.get(name)?.at(-1);
-  return x && Date.now() - Date.parse(x.time) < 5000 ? x : null;
+  return x && now() - Date.parse(x.time) < 5000 ? x : null;
 }

@@ -4,7 +4,8 @@
 import { h, put, when, toast, shown } from "./dom.js";
 import { ask } from "./api.js";
 import { state, watch } from "./store.js";
-import { confirm, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { button } from "./actions.js";
 import { statePill } from "./health.js";
 
 // running leaves out a task that does no work, and only keeps the files of a moment open.

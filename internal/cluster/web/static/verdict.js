@@ -4,7 +4,8 @@
 import { h, when } from "./dom.js";
 import { ask, vmPath } from "./api.js";
 import { state } from "./store.js";
-import { confirm, run, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { run, button } from "./actions.js";
 
 const signs = { bad: "▲", wait: "◐", plain: "◌", good: "●" };
 const looks = { critical: "bad", warning: "wait", unknown: "wait", info: "plain" };
@@ -12,15 +13,6 @@ const lookOf = (c) => (c.muted ? "plain" : looks[c.severity]);
 
 // level is the look of the worst of some conditions that needs attention, if any does.
 export const level = (conditions) => ["bad", "wait"].find((look) => conditions?.some((c) => lookOf(c) === look));
-
-// tabOf names the tab that has more about a condition.
-function tabOf({ kind }) {
-  if (kind.startsWith("archive-")) return "archive";
-  if (["check-failing", "guest-silent", "guest-crashed", "guest-frozen", "not-recovered"].includes(kind)) return "console";
-  if (["disk-damaged", "data-damaged", "disk-set-aside"].includes(kind)) return "disks";
-  if (["snapshot-failed", "filling-failed"].includes(kind)) return "snapshots";
-  return ["not-running", "no-backup", "powered-off"].includes(kind) ? "events" : "health";
-}
 
 const mutePath = (c) => "/mutes/" + encodeURIComponent(c.muted?.condition || c.id);
 const lengths = [["0", "until it ends"], ["3600", "for an hour"], ["86400", "for a day"], ["604800", "for a week"]];
@@ -41,7 +33,7 @@ const accept = (c) => confirm({ title: `Accept the new address of ${c.vm}?`, yes
 function buttons(c) {
   const quiet = { class: "quiet" };
   if (c.muted) return button("unmute-" + c.id, "Unmute", "operate", () => run(`${c.muted.condition || c.id} is reported again`, "DELETE", mutePath(c)), quiet);
-  if (c.kind === "address-changed") return button("accept-" + c.id, "Accept …", "operate", () => accept(c), quiet);
+  if (c.acceptable) return button("accept-" + c.id, "Accept …", "operate", () => accept(c), quiet);
   return c.severity !== "info" && !state.info.trouble && button("mute-" + c.id, "Mute …", "operate", () => mute(c), quiet);
 }
 
@@ -51,9 +43,9 @@ const headline = (look, text) => h("strong", {}, h("span", { "aria-hidden": "tru
 
 // line is a condition, with its remedy below it. open opens a tab, if the page has tabs.
 function line(c, at, open) {
-  const tab = open && c.severity !== "info" && tabOf(c);
+  const tab = open && c.topic;
   return h("p", { class: lookOf(c), "data-condition": c.id, "data-key": c.id },
-    headline(lookOf(c), c.summary), c.evidence && ": " + c.evidence,
+    headline(lookOf(c), (!open && c.vm ? c.vm + ": " : "") + c.summary), c.evidence && ": " + c.evidence,
     c.since && h("small", { class: "muted" }, " since " + when(new Date(c.since))), h("br"),
     c.muted ? muteText(c.muted) : c.remedy, " ",
     c.severity !== "info" && h("a", { href: "manual/reference/conditions.html#" + encodeURIComponent(c.kind), target: "_blank" }, "Runbook"), " ", buttons(c),
@@ -67,15 +59,16 @@ const card = (id, look, lines) => h("section", { class: "card verdict " + look, 
 export function verdict(v, open) {
   if (v.deleted) return card("verdict", "plain", note("plain", "It is being deleted"));
   if (v.template) return card("verdict", "plain", note("plain", "It is a template, and stays off", "clone it to get a VM."));
-  const ofCluster = state.info.trouble ? (state.info.conditions || []).filter((c) => c.kind === "no-quorum") : [];
+  const ofCluster = state.info.trouble ? (state.info.conditions || []).filter((c) => c.component === "etcd") : [];
   const list = [...ofCluster, ...(v.conditions || [])];
   const allWell = !list.length && v.protected && note("good", "All is well", `it runs on ${v.primary.node}, and its backup is ready to take over.`);
   return card("verdict", level(list) || (v.protected ? "good" : "plain"), [allWell, list.map((c, at) => line(c, at, open))]);
 }
 
-// clusterVerdict has the first line of tandem status, its advice, and the conditions that are about no single VM.
-export function clusterVerdict() {
-  const { summary, advice, conditions } = state.info, list = conditions || [];
+// clusterVerdict has the first line of tandem status, its advice, the conditions of the cluster, and the worst one of each of some VMs.
+export function clusterVerdict(vms) {
+  const { summary, advice, conditions } = state.info, urgent = (v) => (!state.unknown.has(v.name) && v.conditions?.find((c) => level([c]))) || [];
+  const list = [...vms.flatMap(urgent).slice(0, 3), ...(conditions || [])];
   const look = !summary ? level(list) || "plain" : summary.severity === "info" ? "good" : looks[summary.severity];
   return (!!summary || list.length > 0) && card("cluster-verdict", look, [
     summary && h("p", { class: look, id: "summary" }, headline(look, summary.text)),
@@ -87,5 +80,5 @@ export function clusterVerdict() {
 export const unknownNote = (v) => state.unknown.has(v.name) && h("p", { class: "note wait", "data-key": "unknown" }, "Its state is unknown: this host has no copy of it, and cannot reach etcd.");
 
 // brief has a line for each of a VM's conditions that its status does not say, for its card.
-export const brief = (v) => (v.conditions || []).filter((c) => c.kind !== "off" && c.kind !== "ft-off")
+export const brief = (v) => (v.conditions || []).filter((c) => !c.obvious)
   .map((c) => h("p", { class: "muted detail" }, signs[lookOf(c)] + " " + c.summary, c.muted && " (muted)"));

@@ -3,7 +3,8 @@
 
 import { h, bytes, when } from "./dom.js";
 import { ask, vmPath } from "./api.js";
-import { confirm, run, button } from "./actions.js";
+import { confirm } from "./dialog.js";
+import { run, button } from "./actions.js";
 
 const day = 86400, mib = 2 ** 20;
 

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // One VM: its two copies, how it does, what happened to it, its screen and its console.
 
-import { h, put, mount, seconds, rate, bytes, when, shown } from "./dom.js";
+import { h, put, mount, seconds, rate, bytes, when, shown, now } from "./dom.js";
 import { vmPath } from "./api.js";
 import { state, watch, stopWatching, redraw, eventOf, newest, may, loadSamples } from "./store.js";
-import { look, pill, service, filling, address } from "./overview.js";
-import { vmActions, sizeButton, closeDialogs } from "./actions.js";
+import { look, pill, filling, address } from "./overview.js";
+import { closeDialogs } from "./dialog.js";
+import { vmActions, sizeButton } from "./actions.js";
 import { clone } from "./create.js";
 import { figuresOf } from "./figures.js";
 import { snapshotsCard } from "./snapshots.js";
@@ -46,7 +47,7 @@ const following = ({ checkpoints: c, execution_lag_seconds: lag }) =>
 function moving(v) {
   if (!v.move) return null;
   const { role, to, done, over, since } = v.move;
-  if (done || (over && Date.now() / 1000 - since > 3600)) return null;
+  if (done || (over && now() / 1000 - since > 3600)) return null;
   return h("p", { class: over ? "note bad" : "note" }, over ? `The ${role} was not moved to ${to}: ${over}` : `The ${role} is moving to ${to} …`);
 }
 
@@ -154,7 +155,7 @@ function present(root, name, tab) {
 
   function draw(v) {
     frame.classList.toggle("unsure", state.unknown.has(name));
-    put(head, crumb(), h("div", { class: "bar" }, h("h1", {}, v.name), pill(v), service(v), address(v), h("span", { class: "muted" }, "epoch " + v.epoch)),
+    put(head, crumb(), h("div", { class: "bar" }, h("h1", {}, v.name), pill(v), address(v), h("span", { class: "muted" }, "epoch " + v.epoch)),
       unknownNote(v) || verdict(v, panels.open), filling(v), moving(v), resync(v), singlePoints(v));
     put(actions, !v.deleted && vmActions(v, clone));
     put(pair, box("primary", v.primary, v.power ? "starting …" : "not running"), channel(v), box("backup", v.backup, v.ft ? "none yet" : "FT is disabled"),
