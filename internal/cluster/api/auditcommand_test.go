@@ -29,6 +29,8 @@ func TestAuditedCommandIsTrue(t *testing.T) {
 func TestAuditShowsSwitches(t *testing.T) {
 	for _, c := range []struct{ method, target, body, want string }{
 		{"DELETE", "/v1/vms/db?disks=delete", "", "DELETE /v1/vms/db disks=delete"},
+		{"PATCH", "/v1/vms/db", `{"cpus":2,"memory":335544320}`, "PATCH /v1/vms/db cpus=2 memory=335544320"},
+		{"PATCH", "/v1/vms/db", `{"settings":{"allow":["tcp:22"],"backups":2,"checks":["tcp:6379,send=AUTH secret"]}}`, `PATCH /v1/vms/db settings="allow:[tcp:22] backups:2 checks"`},
 		{"PATCH", "/v1/vms/db", `{"settings":{"deletion_protection":false}}`, "PATCH /v1/vms/db settings=deletion_protection:false"},
 	} {
 		if got, _ := summarize(httptest.NewRequest(c.method, c.target, nil), []byte(c.body)); got != c.want {

@@ -2800,6 +2800,29 @@ paths:
       tags:
         - vms
       x-role: view
+  /v1/vms/{name}/moves:
+    get:
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/MoveRequest'
+                type: array
+          description: The result
+        default:
+          $ref: '#/components/responses/Problem'
+      summary: List the moves of a VM's copies that are possible now
+      tags:
+        - vms
+      x-role: view
   /v1/vms/{name}/outages:
     post:
       parameters:

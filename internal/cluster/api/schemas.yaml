@@ -248,6 +248,9 @@
         "summary": {"type":"string","description":"one short line"}
         "evidence": {"type":"string"}
         "remedy": {"type":"string"}
+        "topic": {"type":"string","enum":["health","console","events","disks","snapshots","archive","health","console","events","disks","snapshots","archive"],"description":"absent if nothing needs to be done"}
+        "obvious": {"type":"boolean","description":"it is on purpose, and the status says as much"}
+        "acceptable": {"type":"boolean","description":"it is ended by accepting it, instead of muting it"}
         "host": {"type":"string","description":"if it concerns only the copy on one host"}
         "component": {"type":"string","description":"kind and name of the component that has failed"}
         "cause": {"type":"string","description":"that of another component, whose failure explains this condition"}
@@ -632,6 +635,7 @@
         "trouble": {"type":"string","description":"why the daemon cannot read the cluster's state"}
         "etcd_voters": {"type":"integer","description":"0 for an external etcd"}
         "etcd_voters_heard": {"type":"integer","description":"0 for an external etcd"}
+        "starting": {"type":"boolean","description":"the daemon has only just started, so its Trouble may pass"}
         "health": {"items":{"$ref":"#/components/schemas/Component"},"type":"array","description":"the health of the nodes, stores and switches"}
         "tasks": {"items":{"$ref":"#/components/schemas/Task"},"type":"array","description":"those that have not ended"}
         "conditions": {"items":{"$ref":"#/components/schemas/Condition"},"description":"of the cluster, without those of VMs; null outside a cluster","type":["array","null"]}
@@ -781,6 +785,8 @@
         "disk_free": {"type":"integer","format":"int64"}
         "sandbox_gap": {"type":"string","description":"why the replicas on the host are not fully sandboxed"}
         "health": {"type":"string","enum":["up","degraded","down","unknown"],"description":"Up, degraded, down or unknown; also of a witness."}
+        "standing": {"type":"string","enum":["up","degraded","down","dead","unknown"],"description":"Standing is the one word that sums up State and Health. Only a machine that is Gone can be removed."}
+        "gone": {"type":"boolean"}
         "maintenance": {"type":"string","enum":["entering","ready"],"description":"of a host that is being evacuated; ready means safe to switch off"}
         "entrances": {"items":{"type":"object"},"type":"array","description":"Of a host that is being evacuated: the vm and address of each routed address that may still arrive through it."}
     NodeChange:
@@ -1376,7 +1382,9 @@
         "spec": {"$ref":"#/components/schemas/Spec"}
         "protected": {"type":"boolean"}
         "status": {"type":"string","description":"`protected`, or `not protected: ` and the reason"}
+        "stopped": {"type":"boolean","description":"it is off on purpose"}
         "detail": {"type":"string"}
+        "version": {"type":"string","description":"Version changes whenever the VM's settings or schedules do. A request with an older one in the header If-Match is refused."}
         "epoch": {"type":"integer","format":"int64"}
         "primary": {"$ref":"#/components/schemas/Copy"}
         "backup": {"$ref":"#/components/schemas/Copy"}

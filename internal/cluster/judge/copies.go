@@ -21,6 +21,10 @@ func copyRules(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 	if plan.Word == cluster.IsStarting && backupCannotStart(i) {
 		plan.Word, plan.Hold = cluster.NeedsBackup, cluster.NoHold
 	}
+	starts := plan.Hold == cluster.GuestOff && f.started > i.Epoch // its host has ordered the copy, and has yet to report it
+	if starts {
+		plan.Hold = cluster.InProgress
+	}
 	lost, why := lostMachines(i), client.Joined(plan.Why(), f.Obstacle)
 	passing := plan.Hold == cluster.InProgress && lost == "" && i.Failures == 0
 	add := func(kind client.ConditionKind, summary string, evidence ...string) {
@@ -30,10 +34,10 @@ func copyRules(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 	switch plan.Word {
 	case cluster.NotRunning:
 		switch cannotStart := f.due && plan.Hold == cluster.NoHost; {
+		case starts:
+			add(condition.Off, "the VM is starting")
 		case f.unasked && (i.FT || i.Spec.HasCheck()):
 			add(condition.PoweredOff, "the guest powered off, and nobody asked for that")
-		case plan.Hold == cluster.GuestOff && f.prepared:
-			add(condition.Off, "the VM starts when its disks are ready")
 		case !i.Power || i.Off() && !cannotStart:
 			add(condition.Off, "the VM is not running", why)
 		case passing:

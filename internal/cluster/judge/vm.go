@@ -30,7 +30,6 @@ type Facts struct {
 	proof       registry.Proof
 	noted       condition.Memory
 	voters      []string // hosts that have a vote in the embedded etcd
-	prepared    bool     // a task is writing its disks, which looks like a guest that has powered off
 	unasked     bool     // its guest has powered off, and nobody asked for that
 	due         bool     // it should run, even if its last primary has powered off
 	puttingBack bool
@@ -48,7 +47,6 @@ func FactsOf(s *registry.Snapshot, v registry.VM, voters []string) Facts {
 	if c := f.copies[s.Claims[v.Name].Node]; c.Alive {
 		f.Primary = c
 	}
-	_, f.prepared = s.FindTask(func(t registry.Task) bool { return t.Locks.Changes == v.Name })
 	f.unasked, f.due, f.alarms = poweredOffUnasked(s, v), observe.IsOn(s, v), s.States[v.Name].Alarms
 	f.damage = observe.DamageOf(s, v)
 	f.started = s.States[v.Name].Epoch

@@ -25,7 +25,7 @@ var sparedRoutes = []string{
 }
 
 // harmlessRoutes change something, but write to no disk that exists, and delete none.
-var harmlessRoutes = regexp.MustCompile(`^\w+ /v1/(session|tokens|fence-devices|mutes|notifications|certificates|archives|tasks|here/prepare-reboot|` +
+var harmlessRoutes = regexp.MustCompile(`^\w+ /v1/(session|tokens|fence-devices|mutes|notifications|certificates|archives|tasks|here/prepare-reboot|rewinds/plan|` +
 	`cluster/(init|join|options|token|confirm|shutdown|start|restore|succeed)|` +
 	`vms/{name}/(move|resize|memory|detach|link|cdrom|verify-schedule|snapshots$|archive/|pin|template|address-agent|secrets|accept|outages|test-failover|shutdown))|` +
 	`^DELETE /v1/vms/{name}/(disk-move|verify|schedule)$`)
@@ -57,7 +57,9 @@ func TestDeletionProtection(t *testing.T) {
 	}
 	_, imported := d.ImportSnapshot(ctx, exported, client.ImportRequest{Name: "new", Disks: []client.Disk{stored}})
 	_, rewound := d.Rewind(ctx, "db", client.RewindRequest{Yes: true})
+	_, together := d.RewindGroup(ctx, client.GroupRequest{VMs: []client.GroupMember{{Name: "db"}}, Yes: true})
 	answers := map[string][]error{
+		"POST /v1/rewinds":                                 {together},
 		"DELETE /v1/vms/{name}":                            {d.Delete(client.Confirmed(ctx), "db"), d.DeleteWithDisks(client.Confirmed(ctx), "db")},
 		"DELETE /v1/disks/{disk}":                          {d.DeleteDisk(client.Confirmed(ctx), detached)},
 		"POST /v1/vms":                                     {createWith(stored), createWith(client.Disk(detached))},

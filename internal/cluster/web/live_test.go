@@ -247,3 +247,45 @@ func packets(t *testing.T, b *browser) {
 		t.Errorf("asked for %q", f.did())
 	}
 }
+
+// sentDialogs says that a request which is under way can't be cancelled, and offers that once its task has begun. An error goes with its page.
+func sentDialogs(t *testing.T, b *browser) {
+	f := newFake(t)
+	b.logInAsAdmin(f)
+	b.Eval("{ const plain = fetch; window.fetch = (path, o) => { if (o.method == 'POST') window.task ||= o.headers['Tandem-Task']; return plain(path, o) } }")
+	b.Click("#create")
+	b.Choose("#new-name", "web")
+	b.Choose("#new-image", "small")
+	f.link.hold("^/v1/vms$")
+	b.Click("#ask-yes")
+	b.Shows("#ask-sent", "cannot be cancelled")
+	b.Until("document.querySelector('#ask-no').textContent == 'Close' && document.querySelector('#ask-cancel').hidden")
+	id := fmt.Sprint(b.Eval("task"))
+	f.publish("info", client.Info{Name: "host1", Tasks: []client.Task{{ID: id, State: client.TaskRunning, Text: "create web"}}})
+	b.Click("#ask-cancel")
+	b.Click("#ask-no")
+	f.link.restore()
+	b.Shows("#toasts", "a VM web already")
+	b.Eval("location.hash = '#/vm/db'")
+	b.Until("!document.querySelector('.toast')")
+	if cancel := "POST /v1/tasks/" + id + "/cancel "; !slices.Contains(f.did(), cancel) {
+		t.Errorf("asked for %q", f.did())
+	}
+}
+
+// wording shows the daemon's times in the browser's zone, and no flag outside a command or a quotation.
+func wording(t *testing.T, b *browser) {
+	b.Ask("Emulation.setTimezoneOverride", object{"timezoneId": "Asia/Tokyo"}, nil)
+	defer b.Ask("Emulation.setTimezoneOverride", object{"timezoneId": ""}, nil)
+	b.logInAsAdmin(newFake(t))
+	for said, want := range map[string]string{
+		"--allow tcp:x: give --disk-size 2G":                           "“rule” tcp:x: give “disk size” 2G",
+		"run tandem set db --backups 1, or add --start=false":          "run tandem set db --backups 1, or add “do not start”",
+		`the check "pg_isready --quiet" fails`:                         `the check "pg_isready --quiet" fails`,
+		"it begins at 2026-03-01 20:00:07.100 UTC, on the host a--b.c": "it begins at 2026-03-02 05:00:07.100, on the host a--b.c",
+	} {
+		if got := b.Eval(fmt.Sprintf("import('/wording.js').then((w) => w.parse(JSON.stringify({ error: %q })).error)", said)); got != want {
+			t.Errorf("%q became %q", said, got)
+		}
+	}
+}

@@ -94,7 +94,7 @@ func TestBrowser(t *testing.T) {
 		run  func(*testing.T, *browser)
 	}{{"dashboard", dashboard}, {"admin", admin}, {"health", health}, {"replicated", replicated}, {"screen", screen}, {"display", display}, {"hardware", hardware}, {"archive", archived}, {"backups", backups},
 		{"answers", answers}, {"conditions", conditions}, {"verifications", verifications}, {"crashes", crashes}, {"notifications", notifications}, {"limited", limited}, {"tasks", tasks}, {"first screen", firstScreen}, {"reports", reports}, {"audit", auditTrail},
-		{"still", staysStill}, {"slow link", slowLink}, {"two windows", twoWindows}, {"small screens", smallScreens}, {"packets", packets}} {
+		{"still", staysStill}, {"slow link", slowLink}, {"two windows", twoWindows}, {"small screens", smallScreens}, {"packets", packets}, {"sent dialogs", sentDialogs}, {"wording", wording}} {
 		t.Run(part.name, func(t *testing.T) {
 			b.T = t
 			part.run(t, b)

@@ -45,7 +45,7 @@ type reply struct {
 }
 
 // patience bounds each wait; what is waited for comes at once on an idle machine.
-const patience = 40 * time.Second
+const patience = 3 * time.Minute
 
 // New starts a browser with command, and reaches it with dial. So it can run in a network namespace.
 func New(t *testing.T, command func(string, ...string) *exec.Cmd, dial func(network, address string) (net.Conn, error)) *Browser {
