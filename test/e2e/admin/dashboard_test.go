@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -122,16 +123,16 @@ func TestDashboardThroughPowerCut(t *testing.T) {
 func watchStart(l *lab.Lab, vm string) (conditions func() client.Conditions) {
 	ctx, cancel := context.WithCancel(l.T.Context())
 	var seen client.Conditions
-	ended := make(chan error)
-	go func() {
-		ended <- client.NewClient(l.Path("a", "run")).Stream(ctx, func(kind string, data []byte) error {
+	var reading sync.WaitGroup
+	reading.Go(func() { // it ends with the cancellation
+		_ = client.NewClient(l.Path("a", "run")).Stream(ctx, func(kind string, data []byte) error {
 			if v := (client.VMInfo{}); kind == "vm" && json.Unmarshal(data, &v) == nil && v.Name == vm {
 				seen = append(seen, v.Conditions...)
 			}
 			return nil
 		})
-	}()
-	return func() client.Conditions { l.Protected(vm); cancel(); <-ended; return seen }
+	})
+	return func() client.Conditions { l.Protected(vm); cancel(); reading.Wait(); return seen }
 }
 
 // The jobs of an administrator, an operator and a viewer, in a browser whose zone and clock are not the servers'.
