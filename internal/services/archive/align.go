@@ -25,7 +25,7 @@ type Member struct {
 
 	log    []Segment // of its run, around the moment, in the order of the entries
 	trace  history.Trace
-	covers bool // the trace has all packets since it was asked to
+	begins history.Millis // the trace lacks the packets before that
 }
 
 // Name returns the name of the VM.
@@ -142,7 +142,7 @@ func alignNear(ctx context.Context, members []*Member, reach history.Millis) err
 		agreed, earliest := agree(members, since, reach)
 		switch {
 		case agreed && earliest >= since+reach:
-			return settle(ctx, members)
+			return settle(ctx, members, before(earliest, reach))
 		case !agreed || depth > deepest:
 			disagree(members)
 			return nil
@@ -175,12 +175,13 @@ func disagree(members []*Member) {
 	}
 }
 
-// settle gives each member the moment of its trace, or none of them if one has no base that is early enough.
-func settle(ctx context.Context, members []*Member) error {
+// settle gives each member the moment of its trace, or none of them if one has no base that is early enough. What was received
+// before a safe time was sent before all moments.
+func settle(ctx context.Context, members []*Member, safe history.Millis) error {
 	moments := make([]Moment, len(members))
 	for i, m := range members {
 		moments[i], moments[i].Last = m.Moment, m.trace.Last
-		m.Unproven = m.Unproven || !m.covers && len(m.Partners) > 0
+		m.Unproven = m.Unproven || m.begins > safe && len(m.Partners) > 0
 		if moments[i].Time = m.trace.Time; m.trace.Last == 0 || m.trace.Last >= m.Moment.Base.Last && m.trace.Time >= m.Moment.Base.Time {
 			continue
 		}
@@ -209,8 +210,8 @@ func (m *Member) read(ctx context.Context, from, until history.Millis, limit int
 	for len(list) > 0 && lastOf(list).From > until {
 		list = list[:len(list)-1]
 	}
-	r := tracer{Member: m, from: from, limit: limit}
-	m.trace, m.covers, m.Unproven = history.Trace{Hosts: m.Contacts.Hosts, Last: m.Moment.Base.Last, Time: m.Moment.Time}, false, false
+	r := tracer{Member: m, limit: limit}
+	m.trace, m.begins, m.Unproven = history.Trace{Hosts: m.Contacts.Hosts, Last: m.Moment.Base.Last, Time: m.Moment.Time}, Forever, false
 	err := m.ReadLog(ctx, list, r.take)
 	if !r.reached && m.Moment.Time > m.Moment.Base.Time { // the moment's last entry is unknown, so it stays a time
 		m.Unproven, m.trace.Last = true, 0
@@ -224,7 +225,6 @@ func (m *Member) read(ctx context.Context, from, until history.Millis, limit int
 // tracer adds chunks to a member's trace, and finds the last entry of its moment.
 type tracer struct {
 	*Member
-	from  history.Millis
 	limit int
 
 	begun, reached, passed bool
@@ -237,8 +237,10 @@ func (r *tracer) take(k history.Chunk) (more bool, _ error) {
 		return true, nil
 	case gap && k.After > r.Moment.Base.Last:
 		return false, nil
+	case !r.begun && k.After == 0:
+		r.begins = 0
 	case gap || !r.begun:
-		r.covers = k.Time <= r.from+margin || k.After == 0
+		r.begins = k.Time
 	}
 	r.begun, r.last = true, k.Last
 	if r.passed = r.passed || k.Time > r.Moment.Time && k.Last > r.trace.Last; !r.passed {

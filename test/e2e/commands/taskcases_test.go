@@ -125,7 +125,8 @@ var taskCases = []taskCase{
 		if done {
 			b.holds("new", past)
 		}
-		if b.VM("w", "new").Name != "" { // what has arrived stays, so that the next run can go on
+		if b.VM("w", "new").Name != "" { // A VM that is complete stays for the next run, with the snapshot that has its memory.
+			b.dropSnapshots("new")
 			b.destroy("new")
 		}
 	}},
