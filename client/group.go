@@ -70,7 +70,7 @@ type PlanAction string
 const (
 	PlanRewind   PlanAction = "rewind"
 	PlanRestore  PlanAction = "restore"
-	PlanTakeBack PlanAction = "take-back" // it is rewound in place to the end of another site's branch
+	PlanTakeBack PlanAction = "take-back" // it is rewound in place to the end of another site's branch, also after an earlier restore
 	PlanContinue PlanAction = "continue"  // an earlier request has restored it, and it has not run yet
 	PlanKeep     PlanAction = "keep"      // the cluster has it
 	PlanLeave    PlanAction = "leave"     // it was deleted, or did not write to the archive
@@ -89,6 +89,7 @@ type Replacement struct {
 	Time    time.Time `json:"time"` // by the clock of the archive's storage
 	Branch  string    `json:"branch"`
 	Hosts   []string  `json:"hosts,omitempty"`
+	Beside  bool      `json:"beside,omitempty"`  // this VM was not lost then, as in a drill
 	Stopped bool      `json:"stopped,omitempty"` // the cluster has switched its VM off, or has not started it
 }
 

@@ -953,6 +953,7 @@
         "time": {"type":"string","format":"date-time","description":"by the clock of the archive's storage"}
         "branch": {"type":"string"}
         "hosts": {"items":{"type":"string"},"type":"array"}
+        "beside": {"type":"boolean","description":"this VM was not lost then, as in a drill"}
         "stopped": {"type":"boolean","description":"the cluster has switched its VM off, or has not started it"}
     ReplicatedFile:
       type: object

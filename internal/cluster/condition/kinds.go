@@ -136,6 +136,7 @@ const (
 	WithoutLink   Variant = "while the card's link is down"
 	WithoutDaemon Variant = "while the daemon of the primary's host does not report"
 	CommandNotRun Variant = "for a command that can't be run"
+	AfterDrill    Variant = "if the VM has kept running beside the other"
 	OnFullDrive   Variant = "while this host's drive is full"
 )
 

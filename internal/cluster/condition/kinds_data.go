@@ -93,9 +93,10 @@ var (
 		Remedy: "See tandem info {vm}.",
 		Guide:  "data/archive.md#see-how-far-you-can-go-back", Commands: []string{seeInfo, seeHistory}})
 	Replaced = dataKinds.declare("replaced", Meaning{Severity: warning, Topic: client.TopicArchive, Message: notify.Attention,
-		Means:  "The VM was restored from its archive in another cluster and has run there, so this one is outdated. It starts only with a yes.",
-		Remedy: "To take the work back, run tandem archive leave {vm} in that cluster, and then tandem archive restore {archive} {vm} --start here. To use this one instead, run tandem start {vm} --yes.",
-		Guide:  "data/site-loss.md#if-the-old-site-returns", Commands: []string{seeHistory}})
+		Means:    "The VM was restored from its archive in another cluster and has run there, so this one is outdated. It starts only with a yes.",
+		Remedy:   "To take the work back, run tandem archive leave {vm} in that cluster, and then tandem archive restore {archive} {vm} --start here. To use this one instead, run tandem start {vm} --yes.",
+		Variants: Variants{AfterDrill: "If the other one was a drill, stop it, and run tandem start {vm} --yes here. If it has the work, run tandem stop {vm} here."},
+		Guide:    "data/site-loss.md#if-the-old-site-returns", Commands: []string{seeHistory}})
 	ArchiveKey = dataKinds.declare("archive-key", Meaning{Severity: warning, Topic: client.TopicArchive, Message: notify.ArchiveKey,
 		Means:  "Only the cluster is known to have the archive's key.",
 		Remedy: "Keep the key elsewhere, and run tandem archive confirm {subject}.",

@@ -108,5 +108,9 @@ func replacedRule(i *registry.VMInfo) []condition.Finding {
 	case r.Stopped:
 		summary += ", so it is kept off"
 	}
-	return []condition.Finding{{Kind: condition.Replaced, Summary: summary, Evidence: "it " + r.String(), Values: map[string]string{"archive": i.Spec.Archive().Name}}}
+	var variant condition.Variant
+	if r.Beside && !i.Off() {
+		variant = condition.AfterDrill
+	}
+	return []condition.Finding{{Kind: condition.Replaced, Variant: variant, Summary: summary, Evidence: "it " + r.String(), Values: map[string]string{"archive": i.Spec.Archive().Name}}}
 }

@@ -10,6 +10,7 @@
 package firewall
 
 import (
+	"reflect"
 	"slices"
 
 	"tandem/internal/core/drops"
@@ -38,8 +39,14 @@ func (f *Firewall) Rules() []Rule { return f.rules }
 // Connections returns how many connections are tracked.
 func (f *Firewall) Connections() int { return len(f.table.flows) }
 
-// SetRules replaces the rules. The guest's own connections stay.
-func (f *Firewall) SetRules(rules []Rule) { f.rules, f.newRules = rules, true }
+// SetRules replaces the rules. The guest's own connections stay, as far as they are known.
+func (f *Firewall) SetRules(rules []Rule) {
+	isGone := func(old Rule) bool {
+		return !slices.ContainsFunc(rules, func(r Rule) bool { return reflect.DeepEqual(r, old) })
+	}
+	narrows := len(rules) > 0 && (len(f.rules) == 0 || slices.ContainsFunc(f.rules, isGone))
+	f.rules, f.newRules, f.joined = rules, true, f.joined && !narrows // an old client could pass for a server
+}
 
 // Resume makes a backup's firewall the one that decides. It has seen no packets, so all connections count as used now.
 func (f *Firewall) Resume(now ft.Time) { f.table.resumed = now }

@@ -449,6 +449,10 @@ func TestResumedGuestHearsItsServers(t *testing.T) {
 		b.gets("a client of a high port", v.in(tcp, ports(50000, 40000, ack, "data")), false)
 		b.gets("a datagram", v.in(udp, ports(53, 40000, 0, "data")), false)
 		b.sends(v.out(tcp, ports(40000, 5432, ack, "")))
+		b.allow("tcp:443", "tcp:50051")
+		b.gets("another answer after a rule was added", v.in(tcp, ports(5432, 40001, ack, "rows")), true)
+		b.allow("tcp:443")
+		b.gets("a client of a rule that was removed", v.in(tcp, ports(12000, 50051, ack, "data")), false)
 		b.failOver()
 		b.gets("an answer after a failover", answer, true)
 	}

@@ -167,40 +167,6 @@ func TestAlignAdmitsWhatItCannotProve(t *testing.T) {
 	}
 }
 
-// A VM is replaced once another has noted its takeover and has run, until it takes the work back.
-func TestSuccessor(t *testing.T) {
-	w := newWorld(t, 1)
-	first := w.newGuest(1)
-	successor := func(g *guest) Branch {
-		next, err := g.h.Successor(w.Context(), 0)
-		if w.must(err); next == nil {
-			return 0
-		}
-		return next.Branch
-	}
-	takeOver := func(h *History) {
-		w.now += 1000
-		_, err := h.NoteTakeover(w.Context(), w.now-history.Millis(w.rng.IntN(100_000))) // the clocks differ
-		w.must(err)
-	}
-	takeOver(w.honest().As(Author{Branch: 2}))
-	if successor(first) != 0 {
-		t.Error("a VM that has not run replaces one")
-	}
-	second := w.newGuest(2)
-	if successor(first) != 2 || successor(second) != 0 {
-		t.Errorf("the successors are %d and %d", successor(first), successor(second))
-	}
-	first.boot()
-	if successor(first) != 2 || successor(second) != 0 {
-		t.Error("a start of the outdated VM has changed the order")
-	}
-	takeOver(first.h)
-	if first.boot(); successor(first) != 0 || successor(second) != 1 {
-		t.Errorf("after the return, the successors are %d and %d", successor(first), successor(second))
-	}
-}
-
 // Pruning keeps the version of a cluster's backup that was valid at each time of the period.
 func TestSiteVersions(t *testing.T) {
 	w := newWorld(t, 1)

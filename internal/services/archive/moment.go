@@ -154,6 +154,7 @@ func (h *History) findLatest(ctx context.Context, t *tree) (Moment, error) {
 		if err != nil {
 			return Moment{}, err
 		}
+		end.began = max(end.began, min(t.lastTakeover(branch), end.ended)) // it has not lived beside those that it has replaced
 		heads = append(heads, end)
 	}
 	if len(heads) == 0 {

@@ -3,8 +3,10 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"tandem/internal/core/history"
 )
@@ -15,9 +17,9 @@ import (
 
 // Takeover is the start of a VM that has replaced the others with its name.
 type Takeover struct {
-	Author                // empty but for Branch if its record is damaged
-	Noted  history.Millis // when the note was uploaded
-	Began  history.Millis // when the first run after that was signed
+	Author
+	Noted history.Millis // when the note was uploaded
+	Began history.Millis // when the first run after that was signed
 }
 
 // NoteTakeover records that the author's VM takes over at a time, and returns the Noted of that. It can be repeated.
@@ -44,18 +46,22 @@ func (h *History) Successor(ctx context.Context, since history.Millis) (*Takeove
 	if err != nil {
 		return nil, err
 	}
-	var newest, run note
-	for _, n := range t.takeovers {
-		if first := t.firstRunSince(n); first.name != "" && n.uploaded > max(since, newest.uploaded) {
-			newest, run = n, first
+	for _, n := range slices.Backward(sortedBy(t.takeovers, func(n note) history.Millis { return n.uploaded })) {
+		run := t.firstRunSince(n)
+		if run.name == "" || n.uploaded <= since {
+			continue
+		}
+		found := Takeover{Noted: n.uploaded, Began: run.uploaded}
+		switch err := cmp.Or(h.getJSON(ctx, n.name, new(struct{})), h.getJSON(ctx, run.name, &found.Author)); {
+		case IsDamage(err): // It takes the key to replace a VM.
+		case err != nil || n.branch == h.own.Branch:
+			return nil, err
+		default:
+			found.Branch = n.branch
+			return &found, nil
 		}
 	}
-	if newest.name == "" || newest.branch == h.own.Branch {
-		return nil, nil
-	}
-	author, err := readNote(ctx, h, map[string]Author{}, run)
-	author.Branch = newest.branch
-	return &Takeover{author, newest.uploaded, run.uploaded}, err
+	return nil, nil
 }
 
 // firstRunSince returns the record of the first run that a note's branch has begun after it, or the zero value.
@@ -68,13 +74,46 @@ func (t *tree) firstRunSince(n note) (first note) {
 	return first
 }
 
-// UploadedBefore reports whether the author's present run has uploaded log within a span before a time of the storage's clock.
-func (h *History) UploadedBefore(ctx context.Context, at, span history.Millis) (found bool, err error) {
-	err = h.walkLog(ctx, before(at, span+slack), func(s Segment) bool {
-		found = s.Run == h.own.Run && s.uploaded <= at && s.uploaded+span >= at
-		return !found && s.From < at+slack
+// newsTime is for how long a takeover can be news to a VM that reaches its archive.
+const newsTime history.Millis = 600_000
+
+// LivedBeside reports whether the author's VM was not lost at a takeover: it has uploaded log within a span before that, or it has
+// long been uploading since. The log around an old takeover may have been pruned.
+func (h *History) LivedBeside(ctx context.Context, next *Takeover, span history.Millis) (found bool, _ error) {
+	t, err := h.readTree(ctx)
+	now, other := h.bucket.Now(ctx)
+	if err = cmp.Or(err, other); err != nil {
+		return false, err
+	}
+	since := func(b BaseName) bool { return b.uploaded > next.Began && b.uploaded+newsTime < MillisOf(now) }
+	if slices.ContainsFunc(t.byBranch()[h.own.Branch], since) {
+		return true, nil
+	}
+	err = h.walkLog(ctx, before(next.Began, span+slack), func(s Segment) bool {
+		found = t.branchOf(s.Run) == h.own.Branch && s.uploaded <= next.Began && s.uploaded+span >= next.Began
+		return !found && s.From < next.Began+slack
 	})
 	return found, err
+}
+
+// EndOf returns when a branch ends, or 0 if it has no base.
+func (h *History) EndOf(ctx context.Context, branch Branch) (history.Millis, error) {
+	t, err := h.readTree(ctx)
+	if err != nil || t.byBranch()[branch] == nil {
+		return 0, err
+	}
+	end, err := h.headOf(ctx, t, t.byBranch()[branch])
+	return end.ended, err
+}
+
+// lastTakeover returns when a branch has last taken the work over, or 0.
+func (t *tree) lastTakeover(branch Branch) (last history.Millis) {
+	for _, n := range t.takeovers {
+		if n.branch == branch && t.firstRunSince(n).name != "" {
+			last = max(last, n.uploaded)
+		}
+	}
+	return last
 }
 
 // AuthorOf returns who has written a run, and when that was recorded. Both are zero without a readable record.

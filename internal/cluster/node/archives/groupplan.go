@@ -49,6 +49,7 @@ type candidate struct {
 	member *archive.Member // nil unless the plan takes the VM
 	author archive.Author  // of its moment
 	work   *rewinding      // nil if it needs none
+	loses  string          // why it needs a yes
 }
 
 // PlanGroup says what RewindGroup would do.
@@ -212,10 +213,36 @@ func (p *groupPlanner) chooseAction(ctx context.Context, c *candidate) (*archive
 		return nil, nil
 	}
 	next, err := successorOf(ctx, c.source, v)
-	if c.Action = client.PlanTakeBack; next == nil {
+	switch {
+	case next == nil:
 		c.Action, c.Why, c.Start = client.PlanKeep, "the cluster has it already", false
+	case observe.IsOn(p.s, v):
+		c.Action, c.Why, c.Start = client.PlanKeep, "it is on here; to give it the other site's work instead, stop it first", false
+	default:
+		c.Action = client.PlanTakeBack
+		var end history.Millis
+		if end, err = c.source.EndOf(ctx, authorOf(p.s, v).Branch); end > next.Began {
+			c.loses = fmt.Sprintf("%s has run here until %s, after it was replaced, and that work would be taken back", c.Name, text(end))
+		}
 	}
 	return next, explain(err)
+}
+
+// checkContinued compares a VM that an earlier request has restored with what this one would restore. If the archive has moved on,
+// the VM is brought up to date.
+func (p *groupPlanner) checkContinued(ctx context.Context, c *candidate) error {
+	v, _ := p.s.VM(c.Name)
+	was, now := v.Succession.Restored, c.Moment
+	if was.Branch != now.Branch || !was.Time.Equal(now.Time) || len(c.Partners) > 0 && was.Entry != now.Entry {
+		c.Action, c.asked.Networks = client.PlanTakeBack, nil
+		c.loses = fmt.Sprintf("%s was restored as of %s, and would now be brought to %s ('tandem start %[1]s' starts it as it is)", c.Name, text(archive.MillisOf(was.Time)), text(c.member.Moment.Time))
+		return nil
+	}
+	latest, err := c.source.LastWritten(ctx, archive.MillisOf(time.Now().Add(-aliveTime)))
+	if c.Start && latest > archive.MillisOf(v.Made) {
+		c.loses = fmt.Sprintf("the original %s has written to the archive since the restore, so two would be running", c.Name)
+	}
+	return explain(err)
 }
 
 func (p *groupPlanner) request(c *candidate) client.RewindRequest {
@@ -323,9 +350,8 @@ func (p *groupPlanner) planWork(ctx context.Context) error {
 		if c.LeftBehind = slices.DeleteFunc(partners, func(name string) bool { return !p.leavesBehind(name) }); len(c.LeftBehind) > 0 {
 			p.plan.Conflicts = append(p.plan.Conflicts, fmt.Sprintf("%s has talked to %s, which would not go back with it", c.Name, listOf(c.LeftBehind)))
 		}
-		v, _ := p.s.VM(c.Name)
-		if was := v.Succession.Restored; c.Action == client.PlanContinue && len(c.Partners) > 0 && (was.Branch != c.Moment.Branch || was.Entry != c.Moment.Entry) {
-			p.plan.Conflicts = append(p.plan.Conflicts, fmt.Sprintf("%s was restored at another moment than its partners would be; delete it to have it restored again", c.Name))
+		if c.loses != "" {
+			p.plan.Conflicts = append(p.plan.Conflicts, c.loses)
 		}
 	}
 	return nil
@@ -370,6 +396,11 @@ func (p *groupPlanner) chooseHosts() {
 func (p *groupPlanner) planVM(ctx context.Context, c *candidate) error {
 	v, _ := p.s.VM(c.Name)
 	c.StartOrder, c.Networks = v.Spec.StartOrder, v.Spec.Networks()
+	if c.Action == client.PlanContinue {
+		if err := p.checkContinued(ctx, c); err != nil {
+			return err
+		}
+	}
 	if c.member == nil || c.Action == client.PlanContinue {
 		return nil
 	}

@@ -3,6 +3,7 @@
 package archives
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -29,7 +30,7 @@ import (
 // # Why does a replaced VM keep running if it was writing to its archive at the takeover?
 //
 // Its site was not lost then, so somebody has started a second VM beside it, as in a drill. Neither has all the work, and whoever can
-// write to an archive must not be able to switch production off.
+// write to an archive must not be able to switch production off. The cluster also restarts such a VM, if it has written later than the other.
 
 const (
 	// lookTime is how long a start waits for the archive, and lookLife how long a look counts for a start.
@@ -127,13 +128,21 @@ func (sc *Succession) look(ctx context.Context, vm string) error {
 		return sc.store(ctx, v, nil, false)
 	}
 	found := &client.Replacement{Time: archive.TimeOf(next.Noted), Branch: next.Branch.Text(), Hosts: branchOf(next.Branch, next.Author, archive.Author{}).Hosts}
-	beside := v.Succession.Replaced != nil && v.Succession.Replaced.Time.Equal(found.Time) // the log that showed it may have been pruned
-	if !beside {
-		if beside, err = src.UploadedBefore(ctx, next.Began, history.Millis((besideTime + src.interval).Milliseconds())); err != nil {
+	if was := v.Succession.Replaced; was != nil && was.Beside && !found.Time.After(was.Time) {
+		found.Beside = true
+	} else if found.Beside, err = src.LivedBeside(ctx, next, history.Millis((besideTime + src.interval).Milliseconds())); err != nil {
+		return err
+	}
+	spared := found.Beside
+	if spared && observe.InstanceOf(s, v).Primary.State != cluster.Running {
+		own, err := src.EndOf(ctx, authorOf(s, v).Branch)
+		theirs, other := src.EndOf(ctx, next.Branch)
+		if err = cmp.Or(err, other); err != nil {
 			return err
 		}
+		spared = own > max(theirs, next.Began)
 	}
-	return sc.store(ctx, v, found, beside)
+	return sc.store(ctx, v, found, spared)
 }
 
 // successorOf returns the takeover that has replaced a VM, or nil.
@@ -141,16 +150,15 @@ func successorOf(ctx context.Context, src source, v registry.VM) (*archive.Takeo
 	return src.Successor(ctx, max(archive.MillisOf(v.Made), archive.MillisOf(v.Succession.Settled)))
 }
 
-// store records what a look has found for a VM, and switches it off unless it is still running beside its successor.
-func (sc *Succession) store(ctx context.Context, asked registry.VM, found *client.Replacement, beside bool) error {
+// store records what a look has found for a VM, and switches it off unless it is spared.
+func (sc *Succession) store(ctx context.Context, asked registry.VM, found *client.Replacement, spared bool) error {
 	return sc.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		v, _ := s.VM(asked.Name)
 		if !v.Is(asked) || v.Deleted || !v.Succession.Settled.Equal(asked.Succession.Settled) {
 			return nil
 		}
-		was, runs := v.Succession.Replaced, observe.InstanceOf(s, v).Primary.State == cluster.Running
-		stops := found != nil && observe.IsOn(s, v) && (!beside || !runs)
-		if !stops && found != nil && was != nil && was.Time.Equal(found.Time) {
+		was, stops := v.Succession.Replaced, found != nil && observe.IsOn(s, v) && !spared
+		if !stops && found != nil && was != nil && was.Time.Equal(found.Time) && was.Beside == found.Beside {
 			return nil
 		}
 		if v.Succession.Replaced = found; stops {
