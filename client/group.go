@@ -82,6 +82,14 @@ type Succession struct {
 	Restored Moment       `json:"restored,omitzero"` // of another branch, which this VM last continued
 	Settled  time.Time    `json:"settled,omitzero"`  // takeovers up to this time are the VM's own, or were overruled by an operator
 	Replaced *Replacement `json:"replaced,omitempty"`
+	Staged   *Staging     `json:"staged,omitempty"` // it means nothing once the VM has started
+}
+
+// Staging is what was known when a VM was restored. Until the VM starts, its original may do more.
+type Staging struct {
+	Epoch  uint64    `json:"epoch"`        // of its last start before that
+	Branch uint32    `json:"branch"`       // of the original
+	End    time.Time `json:"end,omitzero"` // of that branch; absent if the operator has chosen the moment, or accepted that the original runs
 }
 
 // Replacement says that a VM was restored elsewhere and has run there, so the one in this cluster is outdated.
@@ -89,12 +97,16 @@ type Replacement struct {
 	Time    time.Time `json:"time"` // by the clock of the archive's storage
 	Branch  string    `json:"branch"`
 	Hosts   []string  `json:"hosts,omitempty"`
+	Stale   bool      `json:"stale,omitempty"`   // this VM was restored in advance, and Time is the end of its original's work
 	Beside  bool      `json:"beside,omitempty"`  // this VM was not lost then, as in a drill
 	Stopped bool      `json:"stopped,omitempty"` // the cluster has switched its VM off, or has not started it
 }
 
 // String describes the replacement as the end of a sentence about the VM.
 func (r Replacement) String() string {
+	if r.Stale {
+		return fmt.Sprintf("was restored in advance, and its original has run on until %s UTC", r.Time.UTC().Format(time.DateTime))
+	}
 	where := "elsewhere"
 	if len(r.Hosts) > 0 {
 		where = "in the cluster of " + strings.Join(r.Hosts, " and ")
@@ -113,6 +125,7 @@ func (c *Client) RewindGroup(ctx context.Context, q GroupRequest) (p GroupPlan, 
 }
 
 // AwaitArchived waits a while until a VM's archive has its present state. For a VM that is off, that is all that it has done.
-func (c *Client) AwaitArchived(ctx context.Context, vm string) error {
-	return c.call(ctx, "GET", archivePath(vm, "/present"), nil, nil)
+// It returns the VMs that it has recently talked to.
+func (c *Client) AwaitArchived(ctx context.Context, vm string) (partners []string, err error) {
+	return partners, c.call(ctx, "GET", archivePath(vm, "/present"), nil, &partners)
 }

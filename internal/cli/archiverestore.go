@@ -30,10 +30,17 @@ func restoreArchiveCommand() *cobra.Command {
 			if r.Moment, err = r.to.moment(); err != nil {
 				return err
 			}
+			known, err := a.client().Archives(ctx)
+			if err != nil {
+				return err
+			}
 			if r.Archive, err = place.know(c, a, list[0], r.AsOf); err != nil {
 				return err
 			}
-			return r.restore(ctx, c, a, list[1:], all)
+			if err = r.restore(ctx, c, a, list[1:], all); r.dry && !slices.ContainsFunc(known, func(x client.Archive) bool { return x.Name == r.Archive }) {
+				err = errors.Join(err, a.client().RemoveArchive(client.Confirmed(context.WithoutCancel(ctx)), r.Archive)) // only the daemon can plan, so it needed the archive
+			}
+			return err
 		})
 	c.Long = "Needs only the address, the credentials and the key. The cluster adds the archive, and each VM gets its definition, its\n" +
 		"boot files, its schedules and its memory back, and goes on writing to that archive. Several VMs come back at one moment,\n" +
@@ -80,7 +87,7 @@ func (r *rewindFlags) restore(ctx context.Context, c *cobra.Command, a *asks, vm
 }
 
 func leaveArchiveCommand() *cobra.Command {
-	var all bool
+	var all, yes bool
 	var timeout time.Duration
 	c := asking("leave [NAME...]", "Shut VMs down for a move to another site, and wait until their archive has everything", 0, maxNamed, "the names of VMs, or --all",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
@@ -89,6 +96,9 @@ func leaveArchiveCommand() *cobra.Command {
 			}
 			vms, err := leavingVMs(ctx, a.client(), list)
 			if err != nil {
+				return err
+			}
+			if err := checkLeaving(ctx, c, a, vms, yes); err != nil {
 				return err
 			}
 			if err := leaveSite(ctx, c.ErrOrStderr(), a, vms, timeout); err != nil {
@@ -100,6 +110,7 @@ func leaveArchiveCommand() *cobra.Command {
 		"has their last writes. 'tandem archive restore' at the other site then loses nothing. To stay here instead, start the VMs again."
 	c.Example = "  tandem archive leave --all\n  tandem archive leave web db"
 	c.Flags().BoolVar(&all, "all", false, "take every VM that has an archive and was not stopped")
+	c.Flags().BoolVar(&yes, "yes", false, "go on even if the VMs talk to others that stay")
 	c.Flags().DurationVar(&timeout, "timeout", 5*time.Minute, "how long to wait for each guest to power off")
 	return c
 }
@@ -121,10 +132,30 @@ func leavingVMs(ctx context.Context, daemon *client.Client, names []string) (vms
 	return vms, err
 }
 
-// leaveSite shuts no guest down before all archives are known to work.
+// checkLeaving makes sure that all archives work, and asks before a VM leaves a partner behind.
+func checkLeaving(ctx context.Context, c *cobra.Command, a *asks, vms []client.VMInfo, yes bool) error {
+	var names, staying []string
+	for _, v := range vms {
+		partners, err := a.client().AwaitArchived(ctx, v.Name)
+		if err != nil {
+			return err
+		}
+		names, staying = append(names, v.Name), append(staying, partners...)
+	}
+	staying = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(staying))), func(name string) bool {
+		v, err := a.client().VM(ctx, name)
+		return slices.Contains(names, name) || client.Missing(err) || err == nil && v.Archive == nil
+	})
+	if len(staying) == 0 {
+		return nil
+	}
+	return (&gate{yes: yes}).accept(ctx, c, fmt.Sprintf("this would leave behind %s, which these VMs talk to ('tandem archive leave %s' takes them along)",
+		strings.Join(staying, ", "), strings.Join(append(names, staying...), " ")))
+}
+
 func leaveSite(ctx context.Context, w io.Writer, a *asks, vms []client.VMInfo, timeout time.Duration) error {
 	daemon := a.client()
-	archived := func(v client.VMInfo) error { return daemon.AwaitArchived(ctx, v.Name) }
+	archived := func(v client.VMInfo) error { _, err := daemon.AwaitArchived(ctx, v.Name); return err }
 	shutDown := func(v client.VMInfo) error {
 		if v.Off() {
 			return nil
@@ -134,7 +165,7 @@ func leaveSite(ctx context.Context, w io.Writer, a *asks, vms []client.VMInfo, t
 		}
 		return awaitPowerOff(ctx, w, a, daemon, v, timeout)
 	}
-	for _, step := range []func(client.VMInfo) error{archived, shutDown, archived} {
+	for _, step := range []func(client.VMInfo) error{shutDown, archived} {
 		for _, v := range vms {
 			if err := step(v); err != nil {
 				return err

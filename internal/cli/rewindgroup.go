@@ -99,7 +99,7 @@ func (r *rewindFlags) runPlan(ctx context.Context, c *cobra.Command, a *asks, q 
 		}
 	}
 	if r.dry {
-		return nil
+		return refusalIn(plan)
 	}
 	if !q.Restore {
 		lost = append([]string{"the VMs would be stopped, and everything that they have done since then would be taken back"}, lost...)
@@ -119,26 +119,38 @@ func (r *rewindFlags) awaitGroup(ctx context.Context, c *cobra.Command, a *asks,
 	if err := task.ask(ctx, func(ctx context.Context) (err error) { plan, err = a.client().RewindGroup(ctx, q); return err }); err != nil {
 		return err
 	}
+	toStart := len(startedBy(plan))
 	if hasTask := plan.Task != "" || plan.VMs == nil; hasTask { // without an answer, the task has the ID that was asked for
-		task.id = cmp.Or(plan.Task, task.id)
+		task.id, plan = cmp.Or(plan.Task, task.id), client.GroupPlan{}
 		if err := task.waitUnless(ctx, r.leave, &plan); err != nil || r.leave {
 			return err
 		}
 	}
-	var started []client.VMInfo
-	for _, v := range plan.VMs {
-		if v.Start {
-			started = append(started, client.VMInfo{VM: client.VM{Name: v.Name, Spec: client.Spec{PlainSettings: client.PlainSettings{StartOrder: v.StartOrder}}}})
-		}
-	}
+	started := startedBy(plan)
 	if err := awaitAllRunning(ctx, c.ErrOrStderr(), a.client(), started); err != nil {
 		return err
 	}
 	if err := a.print(c.OutOrStdout(), plan, func(w io.Writer) { printOutcome(w, plan) }); err != nil {
 		return err
 	}
+	if len(started) < toStart {
+		return errors.New("some VMs were left off: remove the cause that the warnings name, and repeat the command")
+	}
+	return refusalIn(plan)
+}
+
+func startedBy(plan client.GroupPlan) (started []client.VMInfo) {
+	for _, v := range plan.VMs {
+		if v.Start {
+			started = append(started, client.VMInfo{VM: client.VM{Name: v.Name, Spec: client.Spec{PlainSettings: client.PlainSettings{StartOrder: v.StartOrder}}}})
+		}
+	}
+	return started
+}
+
+func refusalIn(plan client.GroupPlan) error {
 	if slices.ContainsFunc(plan.VMs, func(v client.PlannedVM) bool { return v.Action == client.PlanRefuse }) {
-		return errors.New("some VMs could not be restored: do what the plan says about them, and repeat the command")
+		return errors.New("some VMs cannot be restored: do what the plan says about them, and repeat the command")
 	}
 	return nil
 }

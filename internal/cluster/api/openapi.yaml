@@ -2072,7 +2072,13 @@ paths:
             type: string
       responses:
         "200":
-          $ref: '#/components/responses/Done'
+          content:
+            application/json:
+              schema:
+                items:
+                  type: string
+                type: array
+          description: The result
         default:
           $ref: '#/components/responses/Problem'
       summary: Wait until the archive has a VM's present state

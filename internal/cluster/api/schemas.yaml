@@ -953,6 +953,7 @@
         "time": {"type":"string","format":"date-time","description":"by the clock of the archive's storage"}
         "branch": {"type":"string"}
         "hosts": {"items":{"type":"string"},"type":"array"}
+        "stale": {"type":"boolean","description":"this VM was restored in advance, and Time is the end of its original's work"}
         "beside": {"type":"boolean","description":"this VM was not lost then, as in a drill"}
         "stopped": {"type":"boolean","description":"the cluster has switched its VM off, or has not started it"}
     ReplicatedFile:
@@ -1220,6 +1221,14 @@
         "archive_keep": {"type":"string","description":"how long it keeps every second; the default is 168h"}
         "archive_daily": {"type":"string","description":"how long it keeps one moment of each day; the default is 720h, and 0s keeps none"}
         "archive_verify": {"type":"string","description":"how often a restore is rehearsed; the default is 168h, and 0s is never"}
+    Staging:
+      type: object
+      description: "Staging is what was known when a VM was restored."
+      required: ["epoch","branch"]
+      properties:
+        "epoch": {"type":"integer","format":"int64","description":"of its last start before that"}
+        "branch": {"type":"integer","description":"of the original"}
+        "end": {"type":"string","format":"date-time","description":"of that branch; absent if the operator has chosen the moment, or accepted that the original runs"}
     StaleStart:
       type: object
       description: "StaleStart is the answer."
@@ -1250,6 +1259,7 @@
         "restored": {"$ref":"#/components/schemas/Moment","description":"of another branch, which this VM last continued"}
         "settled": {"type":"string","format":"date-time","description":"takeovers up to this time are the VM's own, or were overruled by an operator"}
         "replaced": {"$ref":"#/components/schemas/Replacement"}
+        "staged": {"$ref":"#/components/schemas/Staging","description":"it means nothing once the VM has started"}
     Summary:
       type: object
       description: "Summary is the first line of tandem status."

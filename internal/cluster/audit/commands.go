@@ -29,6 +29,8 @@ type Commands []Command
 // Variants are the commands that share a route, and differ in an argument. The other commands are in the table of routes.
 var Variants = Commands{
 	{"POST /v1/cluster/dead", "dry_run=true", "cluster dead --dry-run"},
+	{"POST /v1/rewinds", "restore=true", "archive restore"},
+	{"POST /v1/rewinds/plan", "restore=true", "archive restore --dry-run"},
 	{"PATCH /v1/nodes/{name}", "dead=true", "cluster dead"},
 	{"PATCH /v1/nodes/{name}", "evacuation=evacuate", "cluster evacuate"},
 	{"PATCH /v1/nodes/{name}", "evacuation=force", "cluster evacuate --force"},

@@ -94,7 +94,7 @@ var (
 		Guide:  "data/archive.md#see-how-far-you-can-go-back", Commands: []string{seeInfo, seeHistory}})
 	Replaced = dataKinds.declare("replaced", Meaning{Severity: warning, Topic: client.TopicArchive, Message: notify.Attention,
 		Means:    "The VM was restored from its archive in another cluster and has run there, so this one is outdated. It starts only with a yes.",
-		Remedy:   "To take the work back, run tandem archive leave {vm} in that cluster, and then tandem archive restore {archive} {vm} --start here. To use this one instead, run tandem start {vm} --yes.",
+		Remedy:   "To get the newer work, run tandem archive leave {vm} in that cluster, and here the command that it prints. If that cluster is lost, run tandem archive restore {archive} --all --start. To use this one instead, run tandem start {vm} --yes.",
 		Variants: Variants{AfterDrill: "If the other one was a drill, stop it, and run tandem start {vm} --yes here. If it has the work, run tandem stop {vm} here."},
 		Guide:    "data/site-loss.md#if-the-old-site-returns", Commands: []string{seeHistory}})
 	ArchiveKey = dataKinds.declare("archive-key", Meaning{Severity: warning, Topic: client.TopicArchive, Message: notify.ArchiveKey,

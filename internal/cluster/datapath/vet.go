@@ -19,9 +19,10 @@ import (
 
 // Opinion is the result of one server's check of a new card.
 type Opinion struct {
-	Refusal string       `json:"refusal,omitempty"` // the card would harm this server or another machine
-	Trouble string       `json:"trouble,omitempty"` // it would not work on this server
-	Remote  []netip.Addr `json:"remote,omitempty"`  // its addresses that are in none of this server's subnets
+	Refusal  string       `json:"refusal,omitempty"`  // the card would harm this server or another machine
+	Stranger string       `json:"stranger,omitempty"` // the MAC address of that other machine
+	Trouble  string       `json:"trouble,omitempty"`  // it would not work on this server
+	Remote   []netip.Addr `json:"remote,omitempty"`   // its addresses that are in none of this server's subnets
 }
 
 // answerTime is how long a machine on the LAN may take to answer for its address.
@@ -49,6 +50,7 @@ func Vet(c route.Config, machines []netip.Addr) (o Opinion) {
 			o.Remote = append(o.Remote, ip)
 		default:
 			if mac := strangerAt(network, g, machines); mac != nil {
+				o.Stranger = mac.String()
 				o.Refusal = fmt.Sprintf("the machine %v answers at %v, and would be cut off: give the VM an unused address, or switch that machine off first", mac, ip)
 			}
 		}

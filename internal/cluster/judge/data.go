@@ -103,6 +103,8 @@ func replacedRule(i *registry.VMInfo) []condition.Finding {
 	}
 	summary := "another site has replaced it"
 	switch {
+	case r.Stale:
+		summary = "its original has newer work"
 	case !i.Off():
 		summary += ", and both may be serving"
 	case r.Stopped:

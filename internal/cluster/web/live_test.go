@@ -281,6 +281,7 @@ func wording(t *testing.T, b *browser) {
 	for said, want := range map[string]string{
 		"--allow tcp:x: give --disk-size 2G":                           "“rule” tcp:x: give “disk size” 2G",
 		"run tandem set db --backups 1, or add --start=false":          "run tandem set db --backups 1, or add “do not start”",
+		"restore db as of 2026-03-01T20:00:07.100Z":                    "restore db as of 2026-03-02 05:00:07.100",
 		`the check "pg_isready --quiet" fails`:                         `the check "pg_isready --quiet" fails`,
 		"it begins at 2026-03-01 20:00:07.100 UTC, on the host a--b.c": "it begins at 2026-03-02 05:00:07.100, on the host a--b.c",
 	} {

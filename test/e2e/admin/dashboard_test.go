@@ -190,6 +190,9 @@ func (v visit) createVMs(image string) {
 			v.T.Errorf("a VM that starts has the condition %s: %s. %s", c.Kind, c.Text(), c.Remedy)
 		}
 	}
+	if tasks := v.l.Ask("b", "task", "list"); !strings.Contains(tasks, "page-") {
+		v.T.Errorf("the dialog could not have cancelled its task:\n%s", tasks)
+	}
 	create("twin")
 	v.Shows("dialog [role=alert]", "the VM db has")
 	v.Click("#ask-no")

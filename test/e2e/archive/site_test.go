@@ -121,12 +121,13 @@ func TestSiteLoss(t *testing.T) {
 	saved := awaitCommits(a.Lab, k)
 	a.archived()
 	changeSite(a.Lab, "old", "new")
-	a.Refused("a", "archive restore "+vault+" web --key-file "+key, "has talked to db")
 	restore := []string{"archive", "restore", vault, "--all", "--start", "--key-file", key}
 	plan := a.Ask("a", append(restore, "--dry-run")...)
-	if t.Log(plan); !strings.Contains(plan, "gone: it was deleted") || !strings.Contains(plan, "chat comes back") || strings.Contains(a.Ask("a", "list"), "web") {
+	if t.Log(plan); !strings.Contains(plan, "gone: it was deleted") || !strings.Contains(plan, "chat comes back") || strings.Contains(a.Ask("a", "list"), "web") || strings.Contains(a.Ask("a", "archive", "list"), vault) {
 		t.Errorf("the plan is wrong, or has been carried out:\n%s", plan)
 	}
+	a.Refused("a", "archive restore "+vault+" web --key-file "+key, "has talked to db")
+	a.Refused("a", strings.Join(restore, " ")+" --network db=route:"+a.address, "would both have")
 	t.Log(a.Ask("a", restore...))
 	if least, _ := k.at(saved); a.agrees("after the fire") < least {
 		t.Errorf("db lacks some of the %d writes that were archived", least)
@@ -138,13 +139,14 @@ func TestSiteLoss(t *testing.T) {
 	a.archived()
 	lab.Must(a.db().Ask("SET n 1000000"))
 	lab.Must(a.db().Ask("SAVE"))
+	a.Refused("a", "archive leave db", "tandem archive leave db web")
 	t.Log(a.Ask("a", "archive", "leave", "--all"))
 	told := len(inbox.All())
 	changeSite(a.Lab, "new", "old")
 	for _, vm := range []string{"db", "web"} {
 		a.Until(vm+" is known to be outdated", 3*time.Minute, func() bool { v := a.VM("a", vm); return v.Off() && v.Conditions.Has(condition.Replaced) })
 	}
-	a.Refused("a", "start db", "archive restore", "--yes")
+	a.Refused("a", "start db", "archive leave", "--yes")
 	a.Until("a notification", 3*time.Minute, func() bool { return len(inbox.All()) > told })
 	t.Logf("%+v", inbox.All()[told:])
 	out, said, code := a.Try("a", restore...)

@@ -52,13 +52,16 @@ func currentBed(t *testing.T) *rewindBed {
 	return b
 }
 
-// restoreAll checks that a restore is refused without a yes, and carries it out with one.
+// restoreAll carries out a restore. If it is to ask for something, it must be refused without a yes.
 func (b *rewindBed) restoreAll(t *testing.T, asks string) {
 	t.Helper()
-	if _, err := b.rw.RewindGroup(b.Admin, client.GroupRequest{All: true}); err == nil || !strings.Contains(err.Error(), asks) {
-		t.Fatalf("without a yes: %v", err)
+	plan, err := b.rw.RewindGroup(b.Admin, client.GroupRequest{All: true})
+	if asks != "" {
+		if err == nil || !strings.Contains(err.Error(), asks) {
+			t.Fatalf("without a yes: %v", err)
+		}
+		plan, err = b.rw.RewindGroup(b.Admin, client.GroupRequest{All: true, Yes: true, DiscardPresent: true})
 	}
-	plan, err := b.rw.RewindGroup(b.Admin, client.GroupRequest{All: true, Yes: true, DiscardPresent: true})
 	b.Must(err)
 	var task client.Task
 	for !task.Over() {
@@ -85,7 +88,16 @@ func TestRestoreBringsStagedVMUpToDate(t *testing.T) {
 		t.Fatalf("%+v: %v", plan, err)
 	}
 	b.addBase(b.history().As(archive.Author{}), 1, "later")
-	b.restoreAll(t, "would now be brought to")
+	succession := NewSuccession(b.rw.Local, b.Records)
+	b.Must(succession.look(b.Admin, "db"))
+	if _, s := b.Load(); s.VMs[0].Succession.Replaced == nil {
+		t.Error("it could start without a yes")
+	}
+	b.restoreAll(t, "")
+	b.Must(succession.look(b.Admin, "db"))
+	if _, s := b.Load(); s.VMs[0].Succession.Replaced != nil {
+		t.Error("it still counts as outdated")
+	}
 	b.has("db", "later")
 }
 
@@ -94,7 +106,7 @@ func TestTakeBackSparesProduction(t *testing.T) {
 	b := currentBed(t)
 	b.restoreOnce()
 	power := func(on bool) {
-		_, err := b.Records.Change(b.Admin, "db", func(v *registry.VM) { v.Power, v.Asked, v.Succession.Restored = on, v.Revision+1, client.Moment{} })
+		_, err := b.Records.Change(b.Admin, "db", func(v *registry.VM) { v.Power, v.Asked, v.Succession.Staged = on, v.Revision+1, nil })
 		b.Must(err)
 	}
 	power(true)

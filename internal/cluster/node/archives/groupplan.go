@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -23,7 +24,9 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/history"
+	"tandem/internal/host/nic"
 	"tandem/internal/services/archive"
 )
 
@@ -49,6 +52,7 @@ type candidate struct {
 	member *archive.Member // nil unless the plan takes the VM
 	author archive.Author  // of its moment
 	work   *rewinding      // nil if it needs none
+	end    history.Millis  // as in client.Staging
 	loses  string          // why it needs a yes
 }
 
@@ -182,12 +186,17 @@ func (p *groupPlanner) findMoments(ctx context.Context) error {
 		src, next := c.source, (*archive.Takeover)(nil)
 		if next, err = p.chooseAction(ctx, c); err != nil || c.Action == client.PlanKeep {
 			return err
-		} else if next != nil {
+		} else if next != nil || c.Action == client.PlanContinue {
 			src.History = src.Others()
 		}
 		m, err := src.find(ctx, p.Time, time.Time{})
 		if err != nil {
 			return err
+		}
+		if p.Restore && p.Time.IsZero() && (!p.Yes || !p.Start) {
+			if c.end, err = src.EndOf(ctx, m.Branch); err != nil {
+				return explain(err)
+			}
 		}
 		var signed history.Millis
 		c.member = &archive.Member{History: src.History, Moment: m}
@@ -208,7 +217,7 @@ func (p *groupPlanner) chooseAction(ctx context.Context, c *candidate) (*archive
 	case !exists || v.Deleted || observe.HasOnlyDefinition(p.s, v):
 		c.Action = client.PlanRestore
 		return nil, nil
-	case !v.Succession.Restored.Time.IsZero() && p.s.States[c.Name].Epoch == 0 && !busy:
+	case isStaged(p.s, v) && !observe.IsOn(p.s, v) && !busy:
 		c.Action = client.PlanContinue
 		return nil, nil
 	}
@@ -235,12 +244,14 @@ func (p *groupPlanner) checkContinued(ctx context.Context, c *candidate) error {
 	was, now := v.Succession.Restored, c.Moment
 	if was.Branch != now.Branch || !was.Time.Equal(now.Time) || len(c.Partners) > 0 && was.Entry != now.Entry {
 		c.Action, c.asked.Networks = client.PlanTakeBack, nil
-		c.loses = fmt.Sprintf("%s was restored as of %s, and would now be brought to %s ('tandem start %[1]s' starts it as it is)", c.Name, text(archive.MillisOf(was.Time)), text(c.member.Moment.Time))
+		if chosen := v.Succession.Staged.End.IsZero(); chosen || now.Time.Before(was.Time) {
+			c.loses = fmt.Sprintf("%s was restored as of %s, and would now be brought to %s", c.Name, text(archive.MillisOf(was.Time)), text(c.member.Moment.Time))
+		}
 		return nil
 	}
-	latest, err := c.source.LastWritten(ctx, archive.MillisOf(time.Now().Add(-aliveTime)))
-	if c.Start && latest > archive.MillisOf(v.Made) {
-		c.loses = fmt.Sprintf("the original %s has written to the archive since the restore, so two would be running", c.Name)
+	end, err := c.source.EndOf(ctx, c.member.Moment.Branch)
+	if c.Start && !p.Time.IsZero() && time.Since(archive.TimeOf(end)) < aliveTime {
+		c.loses = fmt.Sprintf("the original %s has just written to the archive, so two may be running", c.Name)
 	}
 	return explain(err)
 }
@@ -342,7 +353,15 @@ func (p *groupPlanner) planWork(ctx context.Context) error {
 	if err := p.each(ctx, p.planVM); err != nil {
 		return err
 	}
+	owners := map[netip.Addr]string{}
 	for _, c := range p.taken() {
+		card, _ := vmspec.Spec{Cards: nic.Cards(c.Networks)}.Route()
+		for _, address := range card.Addresses {
+			if other := owners[address]; other != "" {
+				return api.Failf(http.StatusConflict, "%s and %s would both have the address %v: give one of them another with --network", other, c.Name, address)
+			}
+			owners[address] = c.Name
+		}
 		partners, err := c.source.partnersSince(ctx, p.s, c.member.Moment)
 		if err != nil {
 			return err
@@ -406,7 +425,7 @@ func (p *groupPlanner) planVM(ctx context.Context, c *candidate) error {
 	}
 	w := p.rw.newRewinding(c.Name, p.request(c))
 	w.source, w.moment, w.host = c.source, &c.member.Moment, c.Host
-	w.InGroup, w.TakesBack = true, c.Action == client.PlanTakeBack
+	w.InGroup, w.TakesBack, w.End = true, c.Action == client.PlanTakeBack, c.end
 	if err := checkRewind(p.s, c.Name, w.Request); err != nil {
 		return err
 	}

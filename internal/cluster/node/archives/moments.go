@@ -96,7 +96,7 @@ func (src source) find(ctx context.Context, t, until time.Time) (archive.Moment,
 		switch {
 		case errors.As(err, &choice):
 			return m, api.Failf(http.StatusConflict, "several VMs have run as %s side by side, and each has its own branch of the history: "+
-				"choose one with --branch %.400s; tandem archive history describes them", src.vm, strings.Join(choice.Choices, " or --branch "))
+				"choose one with --branch %.400s (with several VMs, write %[1]s= before it); tandem archive history describes them", src.vm, strings.Join(choice.Choices, " or --branch "))
 		case !errors.As(err, &gap):
 			return m, explain(err)
 		case gap.Before == 0 && gap.After == 0 && src.branch != "":

@@ -99,7 +99,7 @@ func concerns(members []*archive.Member) (warnings, conflicts []string) {
 		}
 	}
 	if len(unproven) > 0 {
-		warnings = []string{fmt.Sprintf("one moment can't be proven, because the log of %s does not list all packets of that time, as in archives of releases before 0.12: "+
+		warnings = []string{fmt.Sprintf("one moment can't be proven, because the log of %s does not list all packets of that time (it may have only just begun, or be from a release before 0.12): "+
 			"check that the VMs agree", listOf(unproven))}
 	}
 	return warnings, conflicts

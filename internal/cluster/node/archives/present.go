@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -75,7 +76,22 @@ func checkPresent(ctx context.Context, s *registry.Snapshot, v registry.VM, now 
 }
 
 // AwaitPresent waits a while until the archive has a VM's present state. Of a VM that is off, it must have the last entry.
-func (rw *Rewinder) AwaitPresent(ctx context.Context, vm string) (none struct{}, _ error) {
+// It returns the VM's partners of the last day that the caller may see.
+func (rw *Rewinder) AwaitPresent(ctx context.Context, vm string) ([]string, error) {
+	if err := rw.awaitUploads(ctx, vm); err != nil {
+		return nil, err
+	}
+	s := unsealed(rw.Records, rw.Records.Newest())
+	src, err := sourceOf(ctx, s, vm, client.Moment{})
+	if err != nil {
+		return nil, err
+	}
+	v, _ := s.VM(vm)
+	partners, err := src.partnersSince(ctx, s, archive.Moment{Branch: authorOf(s, v).Branch, Time: archive.MillisOf(time.Now().Add(-24 * time.Hour))})
+	return slices.DeleteFunc(append([]string{}, partners...), func(name string) bool { return !api.Who(ctx).Scope.HasVM(name) }), err
+}
+
+func (rw *Rewinder) awaitUploads(ctx context.Context, vm string) error {
 	began := time.Now()
 	err := local.RetryWhile(ctx, func(err error) bool { return !errors.As(err, new(client.Failure)) && time.Since(began) < presentTime }, func() error {
 		_, s, v, err := rw.Records.LoadVM(ctx, vm)
@@ -91,9 +107,9 @@ func (rw *Rewinder) AwaitPresent(ctx context.Context, vm string) (none struct{},
 		return checkPresent(ctx, s, v, time.Now())
 	})
 	if err == nil || errors.As(err, new(client.Failure)) {
-		return none, err
+		return err
 	}
-	return none, api.Failf(http.StatusConflict, "the archive does not have the present state of %s yet (%v): see tandem info %[1]s, and try again", vm, err)
+	return api.Failf(http.StatusConflict, "the archive does not have the present state of %s yet (%v): see tandem info %[1]s, and try again", vm, err)
 }
 
 // checkLastEntry returns an error unless the archive has all that a VM has done before it was switched off.

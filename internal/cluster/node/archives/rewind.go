@@ -25,6 +25,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/core/history"
 	"tandem/internal/host/nic"
 	"tandem/internal/host/rewind"
 	"tandem/internal/host/snapshot"
@@ -49,6 +50,8 @@ type rewinding struct {
 	InGroup   bool `json:"in_group,omitempty"`   // its parent task decides when the VM is stopped and started (group.go)
 	Trial     bool `json:"trial,omitempty"`      // as in client.VMRecord
 
+	End history.Millis `json:"end,omitempty"` // as in client.Staging
+
 	host    string   // the host that is to do the work; empty for this host
 	leftOut []string // the warning about its partners
 }
@@ -62,6 +65,9 @@ func (rw *Rewinder) Rewind(ctx context.Context, vm string, q client.RewindReques
 	}
 	if err == nil {
 		err = w.checkAlone(ctx, s)
+	}
+	if err == nil {
+		err = w.noteEnd(ctx)
 	}
 	if err == nil {
 		err = w.plan(ctx, s)
@@ -82,7 +88,9 @@ func (w *rewinding) begin(ctx context.Context, s *registry.Snapshot, parent stri
 	made, when := w.Result.VM, text(w.moment.Time)
 	v, _ := s.VM(made)
 	what := fmt.Sprintf("rewind %s to %s", w.Of, when)
-	if w.Request.As != "" {
+	if w.Request.As == w.Of {
+		what = fmt.Sprintf("restore %s as of %s", w.Of, when)
+	} else if w.Request.As != "" {
 		what += " as " + made
 	}
 	t, err := w.rw.Tasks.Begin(ctx, tasks.Request{Kind: client.TaskRewind, VM: made, Of: w.Of, Made: v.Made, Text: what, Locks: registry.Locks{Changes: made},
@@ -335,7 +343,7 @@ func (w *rewinding) checkOriginal(ctx context.Context, r *tasks.Run, wasOff bool
 	case latest > archive.MillisOf(r.Task().Began) && !w.Request.Yes:
 		w.Request.Start = false
 		r.Warn("the original %s is still running, because it has written to the archive during this restore, so the new one is not started: "+
-			"switch the original off, and then run tandem start %s", vm, vm)
+			"run tandem archive leave %s there, and repeat this command", vm, vm)
 	default:
 		r.Warn("the original %s may still be running, because it wrote to the archive %v ago: make sure that it is off, or clients will reach two VMs",
 			vm, max(age, 0).Round(time.Second))

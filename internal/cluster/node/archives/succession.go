@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -121,11 +122,15 @@ func (sc *Succession) look(ctx context.Context, vm string) error {
 		return err
 	}
 	next, err := successorOf(ctx, src, v)
-	if err != nil || next == nil && v.Succession.Replaced == nil {
+	if err != nil {
 		return err
 	}
 	if next == nil {
-		return sc.store(ctx, v, nil, false)
+		stale, err := staleness(ctx, src, s, v)
+		if err != nil || stale == nil && v.Succession.Replaced == nil {
+			return err
+		}
+		return sc.store(ctx, v, stale, false)
 	}
 	found := &client.Replacement{Time: archive.TimeOf(next.Noted), Branch: next.Branch.Text(), Hosts: branchOf(next.Branch, next.Author, archive.Author{}).Hosts}
 	if was := v.Succession.Replaced; was != nil && was.Beside && !found.Time.After(was.Time) {
@@ -145,6 +150,37 @@ func (sc *Succession) look(ctx context.Context, vm string) error {
 	return sc.store(ctx, v, found, spared)
 }
 
+// isStaged reports whether a VM was restored, and has not been started since.
+func isStaged(s *registry.Snapshot, v registry.VM) bool {
+	return v.Succession.Staged != nil && v.Succession.Staged.Epoch == s.States[v.Name].Epoch
+}
+
+// staleness returns nil unless a VM was restored in advance, and its original has done more since.
+func staleness(ctx context.Context, src source, s *registry.Snapshot, v registry.VM) (*client.Replacement, error) {
+	staged := v.Succession.Staged
+	if !isStaged(s, v) || staged.End.IsZero() {
+		return nil, nil
+	}
+	end, err := src.EndOf(ctx, archive.Branch(staged.Branch))
+	if err != nil || end <= archive.MillisOf(staged.End) {
+		return nil, err
+	}
+	return &client.Replacement{Time: archive.TimeOf(end), Branch: archive.Branch(staged.Branch).Text(), Stale: true}, nil
+}
+
+// noteEnd notes where the original's branch ends, right after its latest moment was found. It is not needed if the VM starts
+// now with a yes.
+func (w *rewinding) noteEnd(ctx context.Context) error {
+	if !w.Request.Time.IsZero() || w.Request.As != w.Of || w.Request.Yes && w.Request.Start {
+		return nil
+	}
+	err := w.find(ctx)
+	if err == nil {
+		w.End, err = w.source.EndOf(ctx, w.moment.Branch)
+	}
+	return err
+}
+
 // successorOf returns the takeover that has replaced a VM, or nil.
 func successorOf(ctx context.Context, src source, v registry.VM) (*archive.Takeover, error) {
 	return src.Successor(ctx, max(archive.MillisOf(v.Made), archive.MillisOf(v.Succession.Settled)))
@@ -154,7 +190,7 @@ func successorOf(ctx context.Context, src source, v registry.VM) (*archive.Takeo
 func (sc *Succession) store(ctx context.Context, asked registry.VM, found *client.Replacement, spared bool) error {
 	return sc.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		v, _ := s.VM(asked.Name)
-		if !v.Is(asked) || v.Deleted || !v.Succession.Settled.Equal(asked.Succession.Settled) {
+		if !v.Is(asked) || v.Deleted || !v.Succession.Settled.Equal(asked.Succession.Settled) || !reflect.DeepEqual(v.Succession.Staged, asked.Succession.Staged) {
 			return nil
 		}
 		was, stops := v.Succession.Replaced, found != nil && observe.IsOn(s, v) && !spared
@@ -181,7 +217,8 @@ func (w *rewinding) noteTakeover(ctx context.Context, r *tasks.Run) error {
 	var noted history.Millis
 	own := authorOf(s, v)
 	if err = w.find(ctx); err == nil && w.moment.Branch == own.Branch {
-		return nil
+		_, err = w.rw.Records.Change(ctx, v.Name, func(v *registry.VM) { v.Succession.Staged = nil })
+		return err
 	} else if err == nil {
 		noted, err = w.source.As(own).NoteTakeover(archive.RetryFor(ctx, answerTime), archive.MillisOf(r.Task().Began))
 	}
@@ -194,10 +231,14 @@ func (w *rewinding) noteTakeover(ctx context.Context, r *tasks.Run) error {
 			return records.ErrForgotten
 		}
 		settled := max(noted, archive.MillisOf(now.Succession.Settled))
-		if was := now.Succession.Replaced; was != nil {
+		if was := now.Succession.Replaced; was != nil && !was.Stale {
 			settled = max(settled, archive.MillisOf(was.Time))
 		}
-		now.Succession = client.Succession{Restored: w.At, Settled: archive.TimeOf(settled)}
+		staged := &client.Staging{Epoch: s.States[v.Name].Epoch}
+		if w.moment != nil && w.End != 0 {
+			staged.Branch, staged.End = uint32(w.moment.Branch), archive.TimeOf(w.End)
+		}
+		now.Succession = client.Succession{Restored: w.At, Settled: archive.TimeOf(settled), Staged: staged}
 		return c.SaveVM(ctx, s, now)
 	})
 }

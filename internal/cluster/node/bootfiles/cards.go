@@ -4,10 +4,12 @@ package bootfiles
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/netip"
 	"slices"
 
+	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/datapath"
 	"tandem/internal/cluster/node/system"
@@ -47,6 +49,18 @@ func (bf *Finder) vetRoute(cards []nic.Card) datapath.Opinion {
 		}
 	}
 	return datapath.Opinion{}
+}
+
+// nameStranger names the machine that answers at a card's address, if it is a VM that the caller may see.
+func nameStranger(scope client.Scope, s *registry.Snapshot, o *datapath.Opinion) {
+	if o.Stranger == "" {
+		return
+	}
+	for _, v := range s.VMs {
+		if scope.HasVM(v.Name) && slices.ContainsFunc(v.Cards(), func(c nic.Card) bool { return c.MAC.String() == o.Stranger }) {
+			o.Refusal = fmt.Sprintf("the VM %s has that address, and would be cut off: choose an unused one", v.Name)
+		}
+	}
 }
 
 // judgeRoute refuses a routed card that would do harm, and warns of one that may not work.

@@ -143,6 +143,7 @@ func (bf *Finder) Survey(ctx context.Context, s *registry.Snapshot, q bootReques
 				list[i].err = bf.peers.AskPeer(ctx, h, timeout, "POST", "images/find", q, &list[i])
 			}
 			list[i].host = h.Name
+			nameStranger(api.Who(ctx).Scope, s, &list[i].Route)
 		})
 	}
 	asking.Wait()

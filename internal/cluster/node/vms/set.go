@@ -186,8 +186,10 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (r
 			}
 		}
 		if r := v.Succession.Replaced; *q.Power && r != nil {
-			lost = append(lost, fmt.Sprintf("%s %v, so this one would serve outdated data ('tandem archive restore %s %[1]s --start' takes that work back instead)", v.Name, r, v.Spec.Archive().Name))
-			v.Succession.Settled, v.Succession.Replaced = r.Time, nil
+			lost = append(lost, fmt.Sprintf("%s %v, so this one would serve outdated data (to get that work instead, run 'tandem archive leave %[1]s' there, and what that prints here)", v.Name, r))
+			if v.Succession.Replaced, v.Succession.Staged = nil, nil; !r.Stale {
+				v.Succession.Settled = r.Time
+			}
 		}
 		v.Power = *q.Power
 		cause := records.CausePowerOff

@@ -16,7 +16,7 @@ function sending(leave) {
   const cancel = h("button", { type: "button", id: "ask-cancel", onclick: () => ask("POST", `/tasks/${id}/cancel`).catch((e) => toast(e.message, true)) }, "Cancel the work");
   function draw() {
     const task = state.info.tasks?.find((t) => t.id === id);
-    cancel.hidden = !task || !!task.committed || !!task.cancelled_by;
+    cancel.disabled = cancel.hidden = !task || !!task.committed || !!task.cancelled_by;
     note.textContent = task?.cancelled_by ? "The work is being undone."
       : cancel.hidden ? "The request has been sent, and cannot be cancelled at this point." : "The work has begun, and goes on if you close this dialog.";
   }

@@ -10,7 +10,7 @@ const prose = new Set(["error", "summary", "evidence", "remedy", "detail", "trou
 const labels = { allow: "rule", as: "second VM", for: "how long", ft: "FT", "discard-present": "even if the archive lacks the present state", "start=false": "do not start", yes: "confirm" };
 
 // A quotation is the user's own text, and a whole command is for a terminal, so both keep their flags.
-const parts = /"(?:[^"\\]|\\.)*"|\btandem [a-z](?:(?![,;:.] | or )[^'"\n])*|(?<=^|[ (])--([a-z][a-z0-9-]*(?:=false)?)|(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?)(\.\d+)? UTC/g;
+const parts = /"(?:[^"\\]|\\.)*"|\btandem [a-z](?:(?![,;:.] | or )[^'"\n])*|(?<=^|[ (])--([a-z][a-z0-9-]*(?:=false)?)|(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d(?::\d\d)?)(\.\d+)?(?: UTC|Z)/g;
 
 const reword = (text) => text.replace(parts, (all, flag, date, time, fraction = "") =>
   flag ? `“${labels[flag] || flag.replaceAll("-", " ")}”` : date ? dated(new Date(`${date}T${time}Z`)) + fraction : all);
