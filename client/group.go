@@ -53,6 +53,7 @@ type PlannedVM struct {
 	Action PlanAction `json:"action"`
 	Why    string     `json:"why,omitempty"` // it is left out, stays off, or serves late
 
+	Replaced   bool     `json:"replaced,omitempty"` // the cluster keeps it, although another site has replaced it
 	Moment     Moment   `json:"moment,omitzero"`
 	Partners   []string `json:"partners,omitempty"`    // the VMs of the plan with which it has exchanged packets
 	LeftBehind []string `json:"left_behind,omitempty"` // its partners that the plan does not take

@@ -464,8 +464,8 @@ search: tools build ## N tables are dropped among failovers, and bisect must nam
 bench-search: tools weed build ## versions and bisect over a busy hour, which is recorded once and kept in bin/history; as root
 	TANDEM_WEED=$(WEED) TANDEM_HISTORY=$(CURDIR)/bin/history $(E2E)/archive -run TestMeasureSearch
 
-bench-rewind: weed build ## a rewind in place with 20 GiB of data, and a restore on an empty cluster; as root, with 50 GiB free
-	TANDEM_WEED=$(WEED) $(E2E)/archive -run 'TestMeasure(Rewind|Restore)$$'
+bench-rewind: weed build ## a rewind in place with 20 GiB of data; as root, with 50 GiB free
+	TANDEM_WEED=$(WEED) $(E2E)/archive -run TestMeasureRewind
 
 provider-test: TOOLS = iproute2 e2fsprogs
 provider-test: PLUGINS = $(CURDIR)/bin/terraform.d

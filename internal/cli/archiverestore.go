@@ -79,6 +79,8 @@ func (r *rewindFlags) restore(ctx context.Context, c *cobra.Command, a *asks, vm
 		switch plan, other := a.client().PlanGroup(ctx, group); {
 		case other == nil && plan.VMs[0].Action != client.PlanKeep:
 			return r.runPlan(ctx, c, a, group, plan)
+		case other == nil && plan.VMs[0].Replaced:
+			return fmt.Errorf("%s: %s", vms[0], plan.VMs[0].Why)
 		case other != nil && !client.Missing(other):
 			return other
 		}

@@ -889,6 +889,7 @@
         "name": {"type":"string"}
         "action": {"type":"string","enum":["rewind","restore","take-back","continue","keep","leave","refuse"]}
         "why": {"type":"string","description":"it is left out, stays off, or serves late"}
+        "replaced": {"type":"boolean","description":"the cluster keeps it, although another site has replaced it"}
         "moment": {"$ref":"#/components/schemas/Moment"}
         "partners": {"items":{"type":"string"},"type":"array","description":"the VMs of the plan with which it has exchanged packets"}
         "left_behind": {"items":{"type":"string"},"type":"array","description":"its partners that the plan does not take"}

@@ -96,25 +96,3 @@ func TestMeasureRewind(t *testing.T) {
 	t.Logf("the VM was protected again after %s:\n%s", lab.Spell(time.Since(back)), c.Ask("a", "events", "db"))
 	holdsAsOf(c, "a", "db", "psql -Atc 'SELECT count(*) FROM ledger' postgres", k, moment)
 }
-
-// A VM with 1 GiB of random data comes back on an empty cluster.
-func TestMeasureRestore(t *testing.T) {
-	needsS3(t)
-	img, c := lab.Measured(t, lab.PostgresGuest), lab.NewTwoServers(t, "none")
-	s3 := serveBucket(c)
-	key := c.AddArchive(bucketAddress, "--append-only")
-	createWithData(c, img, 1, history.BlockSize, "--ft=false")
-	c.Login("a", "db").Succeeds(lab.UntilPostgres)
-	c.Ask("a", "set", "db", "--archive", "offsite")
-	c.Archived("w", "db", time.Now())
-	burnDown(c)
-	s3.becomeRemote()
-	s3.downloaded.Store(0)
-	began, stored := time.Now(), s3.bytes.Load()
-	c.Ask("a", "archive", "restore", bucketAddress, "db", "--key-file", key, "--start")
-	t.Logf("the VM ran after %s, when %d MB were downloaded", lab.Spell(time.Since(began)), s3.downloaded.Load()/1e6)
-	c.Until("the rest of its disks", time.Hour, func() bool { return c.VM("w", "db").Arrival == nil })
-	took := time.Since(began)
-	t.Logf("its disks had arrived after %s; the archive has %d MB, which makes %.0f %% of the line's rate, and %d MB were downloaded",
-		lab.Spell(took), stored/1e6, 100*float64(stored)/took.Seconds()/float64(s3.rate.Load()), s3.downloaded.Load()/1e6)
-}

@@ -226,7 +226,7 @@ func (p *groupPlanner) chooseAction(ctx context.Context, c *candidate) (*archive
 	case next == nil:
 		c.Action, c.Why, c.Start = client.PlanKeep, "the cluster has it already", false
 	case observe.IsOn(p.s, v):
-		c.Action, c.Why, c.Start = client.PlanKeep, "it is on here; to give it the other site's work instead, stop it first", false
+		c.Action, c.Why, c.Start, c.Replaced = client.PlanKeep, "it is on here; to give it the other site's work instead, stop it first", false, true
 	default:
 		c.Action = client.PlanTakeBack
 		var end history.Millis

@@ -109,6 +109,9 @@ func (sc *Succession) begin(ctx context.Context, vm string, forStart bool) *look
 
 // BeforeStart brings a VM's record up to date for a request to start it, so that the request can be refused.
 func (sc *Succession) BeforeStart(ctx context.Context, vm string) {
+	sc.mu.Lock()
+	delete(sc.looks, vm) // a takeover may be only seconds old
+	sc.mu.Unlock()
 	_ = tasks.Poll(ctx, func() (bool, error) { return !sc.Delays(ctx, sc.records.Newest(), vm), nil }) // the request fails too if ctx ends
 }
 
