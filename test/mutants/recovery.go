@@ -21,7 +21,7 @@ var ofRecovery = []mutant{
 	{"recovery: two servers that have continued alone never meet", "internal/cluster/fork/splitbrain/splitbrain.go",
 		"d.Step, d.To = GiveWay, newest", "d.To = newest", "./test/emergency", "TestForks/rivals_after", ""},
 	{"recovery: a server starts a VM before it has asked", "internal/cluster/node/replicas.go",
-		"boots && !cs.forks.MayStart(a.VM)", "boots && false", "./test/emergency", "TestForks/a_recovery_on_a_new", ""},
+		"!cs.forks.MayStart(a.VM) ||", "false ||", "./test/emergency", "TestForks/a_recovery_on_a_new", ""},
 	{"recovery: a rival's own VM is ended", "internal/cluster/fork/splitbrain/splitbrain.go",
 		"if len(onlyIn(self, newest)) == 0 && !catchesUp", "if !catchesUp", "./test/emergency", "TestForks/a_rival_has_a_VM", ""},
 	{"recovery: a machine that has missed a rotation needs a quorum", "internal/cluster/fork/splitbrain/splitbrain.go",

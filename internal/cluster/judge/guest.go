@@ -31,7 +31,11 @@ func (ev *vmEvidence) unanswered(f condition.Finding) []condition.Finding {
 		}
 		return []condition.Finding{f}
 	case len(ev.serviceChecks()) > 0, ev.serviceAddress.IsValid(), len(ev.proof.Addresses) > 0, ev.proof.Unwell:
-		return []condition.Finding{{Kind: condition.GuestStarting, Summary: "the guest has not answered yet"}}
+		starting := condition.Finding{Kind: condition.GuestStarting, Summary: "the guest has not answered yet"}
+		if f.Kind == condition.CheckFailing {
+			starting.Evidence = "so far, " + f.Summary
+		}
+		return []condition.Finding{starting}
 	}
 	return []condition.Finding{{Kind: condition.GuestNew, Summary: "the guest has not answered yet"}}
 }

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -353,4 +354,34 @@ func says(l *lab.Lab, command string, want ...string) {
 		l.Fatalf("tandem %s: exit %d, want %q and no password: %s%s", command, code, want, out, diag)
 	}
 	l.T.Logf("tandem %s\n%s%s", command, out, diag)
+}
+
+// After the loss of all machines, a VM comes back with the secret of its check, and its agent brings the address to the new server.
+func TestRestoreBringsAgent(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	p := newProvider(t)
+	key := p.AddArchive(p.Path("vault"))
+	p.CreateRouted("db", failover4, "--host", "a", "--archive", "offsite")
+	p.setAgent("db", failover4, password)
+	p.Must(client.NewClient(p.Path("a", "run")).SetSecret(t.Context(), "db", client.SecretRequest{Name: "word", Value: "hello"}))
+	saved := time.Now()
+	p.Ask("a", "set", "db", "--check", `tcp:6379,send=ECHO $SECRET\r\n,expect=hello,secret=word`)
+	p.Until("a base with the check, and the cluster's backup", 3*time.Minute, func() bool {
+		versions := lab.Must(filepath.Glob(p.Path("vault", "site", "*")))
+		return p.VM("a", "db").Archive.Base.After(saved) && len(versions) > 0 && lab.Must(os.Stat(versions[0])).ModTime().After(saved)
+	})
+
+	p.PowerOff(lab.ThreeMachines...)
+	p.Must(p.route(failover4, lab.Witness))
+	p.Must(os.Remove(p.Drive("b")))
+	p.Format("b")
+	p.PowerOn("b")
+	p.Ask("b", "cluster", "init", "--name", "b", "--address", p.SubnetAddress("b"))
+	t.Log(p.Ask("b", "archive", "restore", p.Path("vault"), "--all", "--start", "--key-file", key))
+	p.DatabaseAt(failover4 + ":6379")
+	p.Until("the check passes", 3*time.Minute, func() bool {
+		passes := func(o client.Observation) bool { return o.Test == client.TestCheck && o.Result == client.Passed }
+		return slices.ContainsFunc(p.VM("b", "db").GuestAnswers.Evidence, passes)
+	})
 }
