@@ -201,7 +201,7 @@ func New(opt local.Options) (*Node, error) {
 	n.succession = archives.NewSuccession(lh, rc)
 	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
 		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay, Arrivals: n.arrivals,
-		Secrets: archives.SecretSetters{Target: n.notifier.PutNotification, Check: n.editor.SetSecret, Agent: n.agents.Set}})
+		Secrets: archives.SecretSetters{Target: n.notifier.PutNotification, Check: n.editor.SetSecret, Agent: n.agents.Restore}})
 	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay, n.tasks, n.ties)
 	return n, nil
 }

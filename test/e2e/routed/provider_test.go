@@ -356,7 +356,8 @@ func says(l *lab.Lab, command string, want ...string) {
 	l.T.Logf("tandem %s\n%s%s", command, out, diag)
 }
 
-// After the loss of all machines, a VM comes back with the secret of its check, and its agent brings the address to the new server.
+// After the loss of all machines, a VM comes back with the secret of its check, and with its agent and that one's password.
+// The agent needs new parameters for the new server, although that has an old one's name.
 func TestRestoreBringsAgent(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -378,7 +379,13 @@ func TestRestoreBringsAgent(t *testing.T) {
 	p.Format("b")
 	p.PowerOn("b")
 	p.Ask("b", "cluster", "init", "--name", "b", "--address", p.SubnetAddress("b"))
-	t.Log(p.Ask("b", "archive", "restore", p.Path("vault"), "--all", "--start", "--key-file", key))
+	if _, said, code := p.Try("b", "archive", "restore", p.Path("vault"), "--all", "--start", "--key-file", key); code != 0 || !strings.Contains(said, "tandem address set db mock") {
+		p.Fatalf("exit %d: %s", code, said)
+	}
+	if out, _, code := p.Try("b", "address", "test", "db"); code == 0 || !strings.Contains(out, "b:target=VALUE") {
+		p.Fatalf("the test of the agent exits with %d: %s", code, out)
+	}
+	p.Ask("b", "address", "set", "db", "mock", "port="+p.port, "b:target=b")
 	p.DatabaseAt(failover4 + ":6379")
 	p.Until("the check passes", 3*time.Minute, func() bool {
 		passes := func(o client.Observation) bool { return o.Test == client.TestCheck && o.Result == client.Passed }

@@ -85,7 +85,22 @@ func whyUnset(a registry.AddressAgent, server string) string {
 }
 
 // Set stores the agent of an address.
-func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (none struct{}, _ error) {
+func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (struct{}, error) {
+	return as.set(ctx, vm, a, nil)
+}
+
+// Restore adds an agent of a lost cluster. The parameters of its servers are dropped, because a new server with the same name is
+// another machine. The agent is then not called until it gets new ones.
+func (as *Agents) Restore(ctx context.Context, vm string, a client.AddressAgent) (struct{}, error) {
+	var dropped []string
+	for _, parameters := range a.ServerParameters {
+		dropped = slices.AppendSeq(dropped, maps.Keys(parameters))
+	}
+	a.ServerParameters = nil
+	return as.set(ctx, vm, a, slices.Compact(slices.Sorted(slices.Values(dropped))))
+}
+
+func (as *Agents) set(ctx context.Context, vm string, a client.AddressAgent, dropped []string) (none struct{}, _ error) {
 	c, s, v, err := as.Records.LoadVM(ctx, vm)
 	if err != nil {
 		return none, err
@@ -111,10 +126,13 @@ func (as *Agents) Set(ctx context.Context, vm string, a client.AddressAgent) (no
 	if err := as.keepFields(ctx, s.AgentOf(v, a.Address), &a); err != nil {
 		return none, err
 	}
-	if err := ocf.Check(a, s.ServerNames()...); err != nil {
+	record := registry.AddressAgent{ID: rand.Text(), Public: ocf.Public(a), Dropped: dropped}
+	if dropped == nil {
+		record.Servers = s.ServerNames()
+	}
+	if err := ocf.Check(a, record.Servers...); err != nil {
 		return none, api.Fail(http.StatusBadRequest, err)
 	}
-	record := registry.AddressAgent{ID: rand.Text(), Public: ocf.Public(a), Servers: s.ServerNames()}
 	if len(a.Secrets) > 0 {
 		text, _ := json.Marshal(a.Secrets) // strings always have an encoding
 		record.Sealed = string(text)

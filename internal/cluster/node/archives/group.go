@@ -50,6 +50,8 @@ type grouping struct {
 	Archive  string              `json:"archive,omitempty"`
 	Clusters []string            `json:"clusters,omitempty"` // whose backups in that archive have the secrets
 	Started  []string            `json:"started,omitempty"`  // the VMs that it has switched on
+
+	incomplete []string // the warnings of missingSecrets
 }
 
 // RewindGroup begins to make several VMs as they were at one moment.
@@ -180,7 +182,16 @@ func (w *grouping) missingSecrets(ctx context.Context) (map[client.SecretItem]fu
 			}
 		}
 	}
-	return w.rw.Secrets.missingSecrets(s, ledger.AllTargets(), wanted), nil
+	adders := w.rw.Secrets.missingSecrets(s, ledger.AllTargets(), wanted)
+	for _, v := range w.Plan.VMs {
+		for _, a := range wanted.AddressAgents[v.Name] {
+			if len(a.ServerParameters) > 0 && adders[client.AgentItem(v.Name, a)] != nil {
+				w.incomplete = append(w.incomplete, fmt.Sprintf("the agent of %v had parameters for each old server, so it moves nothing until you give it new ones: "+
+					"run tandem address set %s %s with all its parameters; its secrets stay", a.Address, v.Name, a.Agent))
+			}
+		}
+	}
+	return adders, nil
 }
 
 // agentsFor leaves out the agents of addresses that a VM no longer has. A new address is probably at another provider.
@@ -198,7 +209,10 @@ func (w *grouping) addSecrets(ctx context.Context, r *tasks.Run) error {
 		r.Warn("notification targets, secrets and address agents did not come back: %v; add them by hand", err)
 	}
 	for item, add := range adders {
-		again := func(err error) bool { return errors.Is(err, etcd.ErrChanged) || records.Silent(err) }
+		end := time.Now().Add(answerTime)
+		again := func(err error) bool {
+			return errors.Is(err, etcd.ErrChanged) && time.Now().Before(end) || records.Silent(err)
+		}
 		if err := local.RetryWhile(ctx, again, func() error { _, err := add(ctx); return err }); err != nil {
 			r.Warn("the %s %s did not come back: %v; add it by hand", item.Kind, item.Name, err)
 		}

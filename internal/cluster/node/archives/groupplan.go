@@ -446,6 +446,7 @@ func (p *groupPlanner) planVM(ctx context.Context, c *candidate) error {
 func (p *groupPlanner) listSecrets(ctx context.Context) error {
 	w := p.grouping()
 	adders, err := w.missingSecrets(ctx)
+	p.plan.Warnings = append(p.plan.Warnings, w.incomplete...)
 	p.plan.Secrets = slices.SortedFunc(maps.Keys(adders), func(a, b client.SecretItem) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})

@@ -77,7 +77,8 @@ func (Rules) Agents(s *registry.Snapshot, vm string, r registry.AddressAgents) (
 	card, _ := v.Spec.Route()
 	added := gained(r.Agents, s.AddressAgents[vm].Agents, func(a registry.AddressAgent) string { return a.ID })
 	for _, a := range added {
-		if v.Deleted || !slices.Contains(card.Public(), a.Public.Address) || !slices.Equal(a.Servers, s.ServerNames()) {
+		forNone := a.Servers == nil && a.Dropped != nil // it comes from a lost cluster, and is not called yet
+		if v.Deleted || !slices.Contains(card.Public(), a.Public.Address) || !forNone && !slices.Equal(a.Servers, s.ServerNames()) {
 			return true, etcd.ErrChanged
 		}
 		for _, other := range s.VMs {
