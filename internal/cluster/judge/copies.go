@@ -41,7 +41,7 @@ func copyRules(i *registry.VMInfo, f Facts) (list []condition.Finding) {
 		case !i.Power || i.Off() && !cannotStart:
 			add(condition.Off, "the VM is not running", why)
 		case passing:
-			add(condition.NotRunning, "the VM is starting", f.Obstacle)
+			add(condition.NotRunning, "the VM is starting", why)
 		default:
 			add(condition.NotRunning, "the VM is not running", lost, why)
 		}
