@@ -220,7 +220,9 @@ func (w *rewinding) noteTakeover(ctx context.Context, r *tasks.Run) error {
 	var noted history.Millis
 	own := authorOf(s, v)
 	if err = w.find(ctx); err == nil && w.moment.Branch == own.Branch {
-		_, err = w.rw.Records.Change(ctx, v.Name, func(v *registry.VM) { v.Succession.Staged = nil })
+		if v.Succession.Staged != nil {
+			_, err = w.rw.Records.Change(ctx, v.Name, func(v *registry.VM) { v.Succession.Staged = nil })
+		}
 		return err
 	} else if err == nil {
 		noted, err = w.source.As(own).NoteTakeover(archive.RetryFor(ctx, answerTime), archive.MillisOf(r.Task().Began))
